@@ -16,7 +16,7 @@ pub mod classification;
 pub mod cluster;
 mod definition;
 pub mod protective;
-mod quantity;
+pub mod quantity;
 pub mod reference;
 mod rule;
 mod section;

@@ -4,3 +4,4 @@
 
 mod rules;
 mod schema;
+mod unit;

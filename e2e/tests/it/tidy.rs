@@ -682,6 +682,30 @@ fn dependencies_are_declared_once() {
     );
 }
 
+/// With `test = false`, a test among a library's sources would never run.
+#[test]
+fn no_test_lies_in_a_library_without_tests() {
+    let (all, mut lost) = (files(), Vec::new());
+    let text = |path: &PathBuf| std::fs::read_to_string(path).unwrap();
+    for manifest in all.iter().filter(|path| path.ends_with("Cargo.toml")) {
+        let sections = text(manifest);
+        let library = sections.split("\n\n").find(|section| section.starts_with("[lib]"));
+        if library.is_some_and(|section| section.lines().any(|line| line == "test = false")) {
+            let (sources, program) = (manifest.with_file_name("src"), manifest.with_file_name("src/main.rs"));
+            // A program's modules are tested with it.
+            let of_library = all
+                .iter()
+                .filter(|path| path.starts_with(&sources) && !program.exists());
+            lost.extend(
+                of_library
+                    .filter(|path| text(path).contains("test]"))
+                    .map(|path| relative_path(path)),
+            );
+        }
+    }
+    assert!(lost.is_empty(), "move these tests to tests/*/unit: {lost:#?}");
+}
+
 #[test]
 fn every_file_has_a_module_header() {
     let headless: Vec<String> = rust_files()

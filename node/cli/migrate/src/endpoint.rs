@@ -225,32 +225,10 @@ fn message(body: &[u8]) -> String {
 }
 
 /// The reasons why a node's answer lacks stored spans. Spans that it has refused are not missing, and no retry brings them.
-fn missing_data(headers: &HeaderMap) -> Option<String> {
+pub fn missing_data(headers: &HeaderMap) -> Option<String> {
     let reasons = message(headers.get("x-vivace-partial")?.as_bytes());
     let has_all = headers
         .get("x-vivace-partial-code")
         .is_some_and(|codes| codes == "refused");
     (!has_all).then_some(reasons)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_code_of_a_partial_answer_decides() {
-        for (codes, is_missing) in [
-            (Some("refused"), false),
-            (Some("refused, unavailable"), true),
-            (Some("limit"), true),
-            (None, true),
-        ] {
-            let mut headers = HeaderMap::new();
-            headers.insert("x-vivace-partial", "any words".parse().unwrap());
-            if let Some(codes) = codes {
-                headers.insert("x-vivace-partial-code", codes.parse().unwrap());
-            }
-            assert_eq!(missing_data(&headers).is_some(), is_missing, "{codes:?}");
-        }
-    }
 }

@@ -15,7 +15,7 @@ use crate::facts::{first_text, text};
 use crate::{is_incoming, is_within};
 
 /// In the order in which [`Pod::of`] reads them.
-const KEYS: [&str; 12] = [
+pub const KEYS: [&str; 12] = [
     "service.name",
     "service.version",
     "k8s.namespace.name",
@@ -267,30 +267,4 @@ impl Inventory {
 pub fn version_numbers(version: &str) -> Vec<u64> {
     let numbers = version.split(|c: char| !c.is_ascii_digit());
     numbers.filter_map(|number| number.parse().ok()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn workload_and_release_are_read_from_names() {
-        for (key, value, expected) in [
-            (
-                "k8s.pod.name",
-                "cart-primary-7c9f8b6d54-x2x9k",
-                ("cart-primary", "7c9f8b6d54"),
-            ),
-            ("host.name", "cart-7c9f8b6d5-x2x9k", ("cart", "7c9f8b6d5")),
-            ("k8s.replicaset.name", "cart-7c9f8b6d54", ("cart", "7c9f8b6d54")),
-            ("k8s.pod.name", "node-exporter-x2x9k", ("", "")),
-            ("k8s.pod.name", "postgres-0", ("", "")),
-            ("k8s.deployment.name", "cart", ("cart", "")),
-            ("service.version", "1.2", ("", "1.2")),
-            ("container.image.tags", "main-41", ("", "main-41")),
-        ] {
-            let pod = Pod::of(&KEYS.map(|known| if known == key { Static::str(value) } else { Static::Nil }));
-            assert_eq!((&*pod.workload, pod.release()), expected, "{key}");
-        }
-    }
 }

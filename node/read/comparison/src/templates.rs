@@ -6,7 +6,7 @@ use query::source::ColumnRef;
 use query::value::Static;
 
 /// Well below [`crate::facts::TEXT_BYTES_MAX`], because at that cut the length of an id would shift the end of a text.
-const CHARS_MAX: usize = 100;
+pub const CHARS_MAX: usize = 100;
 
 pub(crate) fn without_numbers(path: &str) -> String {
     query::templates::without_numbers(path, CHARS_MAX)
@@ -57,18 +57,5 @@ pub fn statement(values: &[Static]) -> String {
     match text.char_indices().nth(2 * CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_statement_keeps_its_table() {
-        let shortened = |text: &str| statement(&[Static::str(text), Static::Nil]);
-        let long = format!("select {} from t2 where id = 7", ["a.column"; 20].join(", "));
-        assert_eq!(shortened(&long), "select … from t2 where id = ?");
-        assert_eq!(shortened(&"é".repeat(999)).chars().count(), 2 * CHARS_MAX + 1);
     }
 }

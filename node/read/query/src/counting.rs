@@ -280,19 +280,3 @@ impl Codec for Table {
         Ok(table)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::codec::{decode, encode};
-
-    #[test]
-    fn a_plan_keeps_its_peers_and_its_need_for_the_same_rules() {
-        let strict = Plan {
-            needs_same_rules: true,
-            peers: Some(vec!["db".to_owned()]),
-            ..Plan::everything()
-        };
-        assert_eq!(decode(&encode(&strict)), Ok(strict));
-    }
-}

@@ -36,7 +36,7 @@ pub(crate) enum Condition {
 
 /// True for a span if each condition has an element that meets it, and also meets a condition of every other group.
 #[derive(Debug)]
-pub(crate) struct SameElement {
+pub struct SameElement {
     pub(crate) scope: Scope,
     /// The conditions, grouped by the fields that they name.
     pub(crate) groups: Vec<Vec<Condition>>,

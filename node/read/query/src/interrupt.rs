@@ -20,7 +20,7 @@ thread_local! {
 }
 
 /// Runs `work`, whose predicates stop early if `budget` is cancelled.
-pub(crate) fn interruptible<T>(budget: &Budget, work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub fn interruptible<T>(budget: &Budget, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let outer = BUDGET.replace(Some(budget.clone()));
     let outcome = work();
     BUDGET.set(outer);

@@ -47,21 +47,21 @@ pub mod classification;
 pub mod codec;
 pub mod counting;
 mod elements;
-mod engine;
-mod error;
+pub mod engine;
+pub mod error;
 pub mod field;
 pub mod flat;
 #[doc(hidden)]
 pub mod fuzzing;
-mod interrupt;
+pub mod interrupt;
 mod lenient;
 mod lex;
 pub mod limits;
 pub mod links;
-mod matcher;
+pub mod matcher;
 pub mod metrics;
 mod parse;
-mod pattern;
+pub mod pattern;
 mod pick;
 mod plan;
 mod predicate;
@@ -69,7 +69,7 @@ mod prefilter;
 pub mod prices;
 mod print;
 pub mod reason;
-mod rowset;
+pub mod rowset;
 mod selector;
 pub mod shorthand;
 pub mod source;
@@ -79,7 +79,7 @@ pub mod trace_reader;
 pub mod value;
 pub mod view;
 mod walk;
-mod words;
+pub mod words;
 
 pub use engine::pipeline::Marks;
 pub use engine::search::{ChunkFinds, Find, Finds, Inspected, SplitCandidate, search_chunk};
@@ -122,7 +122,7 @@ pub fn any_value_search(text: &str) -> String {
 
 /// A word also begins after the escape of a separator in a URL or in JSON. The index has such a word together with the escape's
 /// letters, so each escape may cost a lookup.
-const WORD_START: &str = r"(\b|%2[02CFcf]|%3[ADad]|%0[Aa]|\\[nt])";
+pub const WORD_START: &str = r"(\b|%2[02CFcf]|%3[ADad]|%0[Aa]|\\[nt])";
 
 /// The search for spans that have `text` as whole words in any value, which word indexes answer. A UUID, or its 32 digits, is
 /// found in both forms and in either case.

@@ -28,7 +28,7 @@ pub type SpanRef = (TraceId, SpanId);
 
 /// A set of spans, by their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SpanSet {
+pub struct SpanSet {
     /// Ascending.
     spans: Vec<SpanRef>,
     /// The traces of `spans`, ascending.

@@ -15,7 +15,7 @@ use crate::value::{CompareOp, Static, number, spelled_by};
 /// the parsed string, and patterns match the text that tag value lists show. Likewise, text that spells a number
 /// or a boolean is compared with such a literal as that value.
 #[derive(Clone, Debug)]
-pub(crate) enum Matcher {
+pub enum Matcher {
     /// Compare with a literal; never nil, never a list, never a regex operator.
     Compare(CompareOp, Static),
     /// The value is one of these strings (`a = "x" || a = "y"`).
@@ -33,7 +33,7 @@ fn is_same(text: &[u8], literal: &[u8]) -> bool {
 }
 
 impl Matcher {
-    pub(crate) fn new(op: CompareOp, value: &Static) -> Result<Matcher> {
+    pub fn new(op: CompareOp, value: &Static) -> Result<Matcher> {
         Ok(match (op, value) {
             (CompareOp::Match, Static::Str(pattern)) => Matcher::Regex(compile_regex(pattern)?.into()),
             (CompareOp::NotMatch, Static::Str(pattern)) => Matcher::NotRegex(compile_regex(pattern)?.into()),
@@ -74,7 +74,7 @@ impl Matcher {
 
     /// The ascending positions of the accepted texts among some that lie end to end, found by one substring search over all of
     /// them. `None` if the matcher has no substring that is long enough to be rare.
-    pub(crate) fn accepted_texts(&self, offsets: &[u32], bytes: &[u8]) -> Option<Vec<usize>> {
+    pub fn accepted_texts(&self, offsets: &[u32], bytes: &[u8]) -> Option<Vec<usize>> {
         let needle = self.needle().filter(|needle| needle.len() >= 3)?;
         let (finder, mut accepted) = (memchr::memmem::Finder::new(needle), Vec::new());
         let (mut from, end) = (*offsets.first()? as usize, *offsets.last()? as usize);
@@ -104,14 +104,14 @@ impl Matcher {
     }
 
     /// Whether the [needle](Self::needle) rules out all numbers and booleans.
-    pub(crate) fn wants_text(&self) -> bool {
+    pub fn wants_text(&self) -> bool {
         self.needle().is_some_and(|needle| {
             !needle.iter().all(|byte| b"0123456789+-.eE".contains(byte))
                 && memchr::memmem::find(b"true false NaN -inf minInt", needle).is_none()
         })
     }
 
-    pub(crate) fn accepts_str(&self, text: &str) -> bool {
+    pub fn accepts_str(&self, text: &str) -> bool {
         match self {
             Matcher::Compare(op, Static::Str(literal)) => op.accepts(text.as_bytes().cmp(literal.as_bytes())),
             Matcher::Compare(op, literal) => {
@@ -124,7 +124,7 @@ impl Matcher {
         }
     }
 
-    pub(crate) fn accepts_int(&self, value: i64) -> bool {
+    pub fn accepts_int(&self, value: i64) -> bool {
         match self {
             Matcher::Compare(op, Static::Int(literal) | Static::Duration(literal)) => op.accepts(value.cmp(literal)),
             _ => !self.outgrows(value) && self.accepts_number(&Static::Int(value)),
@@ -160,7 +160,7 @@ impl Matcher {
     }
 
     /// The verdict for all integers from `first` to `last`.
-    pub(crate) fn accepts_range(&self, first: i64, last: i64) -> Verdict {
+    pub fn accepts_range(&self, first: i64, last: i64) -> Verdict {
         if let Matcher::Compare(op, Static::Str(text)) = self {
             return match (number(text), op) {
                 (Some(literal), _) => Matcher::Compare(*op, literal).accepts_range(first, last),
@@ -203,7 +203,7 @@ impl Matcher {
     }
 
     /// Matches a scalar of any type.
-    pub(crate) fn accepts_static(&self, value: &Static) -> bool {
+    pub fn accepts_static(&self, value: &Static) -> bool {
         match value {
             Static::Str(text) => self.accepts_str(text),
             Static::Int(value) => self.accepts_int(*value),
@@ -231,83 +231,5 @@ impl Matcher {
             wanted.extend(texts.iter().filter_map(|text| text.parse().ok().map(Static::Bool)));
         }
         Some(wanted)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each case: operator, literal, and the values that match.
-    #[test]
-    fn string_literals_also_match_numbers_and_booleans() {
-        let values = [
-            Static::Int(404),
-            Static::Int(-1),
-            Static::Float(404.0),
-            Static::Float(0.5),
-            Static::Bool(true),
-            Static::str("404"),
-        ];
-        for (op, text, wanted) in [
-            (CompareOp::Eq, "404", "404 404.0 `404`"),
-            (CompareOp::Eq, "-1", "-1"),
-            (CompareOp::Eq, "0.5", "0.5"),
-            (CompareOp::Eq, "true", "true"),
-            (CompareOp::Eq, "inf", ""),
-            (CompareOp::Ne, "404", "-1 0.5 true"),
-            (CompareOp::Ne, "x", "404 -1 404.0 0.5 true `404`"),
-            (CompareOp::Lt, "5", "-1 0.5 `404`"),
-            (CompareOp::Ge, "x", ""),
-            (CompareOp::Match, "404|500", "404 404.0 `404`"),
-            (CompareOp::Match, "-?[0-9.]+", "404 -1 404.0 0.5 `404`"),
-            (CompareOp::Match, ".*404.*", "404 404.0 `404`"),
-            (CompareOp::Match, ".*-1.*", "-1"),
-            (CompareOp::NotMatch, "4.*|t.*", "-1 0.5"),
-        ] {
-            let matcher = Matcher::new(op, &Static::str(text)).unwrap();
-            let accepted = values.iter().filter(|value| matcher.accepts_static(value));
-            let accepted: Vec<String> = accepted.map(|value| value.to_string().replace('"', "`")).collect();
-            assert_eq!(accepted.join(" "), wanted, "{op:?} {text}");
-        }
-    }
-
-    proptest::proptest! {
-        #[test]
-        fn a_substring_search_accepts_the_same_texts_as_testing_each(
-            texts in proptest::collection::vec("[ab]{0,5}", 0..12),
-            pattern in r"(\.\*)?[ab]{3}(\?|\|a|\.\*)?",
-        ) {
-            let ends = texts.iter().scan(0, |end, text| Some((*end += text.len() as u32, *end).1));
-            let offsets: Vec<u32> = [0].into_iter().chain(ends).collect();
-            let matcher = Matcher::new(CompareOp::Match, &Static::str(&pattern)).unwrap();
-            let wanted: Vec<usize> = (0..texts.len()).filter(|at| matcher.accepts_str(&texts[*at])).collect();
-            let found = matcher.accepted_texts(&offsets, texts.concat().as_bytes());
-            proptest::prop_assert!(found.is_some() || pattern.ends_with(['?', 'a', 'b']));
-            proptest::prop_assert_eq!(found.unwrap_or(wanted.clone()), wanted);
-        }
-    }
-
-    #[test]
-    fn the_verdict_on_a_range_holds_for_each_value() {
-        for (op, text) in [
-            (CompareOp::Eq, "5"),
-            (CompareOp::Ne, "5"),
-            (CompareOp::Eq, "x"),
-            (CompareOp::Ne, "x"),
-            (CompareOp::Lt, "5"),
-            (CompareOp::Ge, "5.5"),
-            (CompareOp::Match, "5"),
-        ] {
-            let matcher = Matcher::new(op, &Static::str(text)).unwrap();
-            for (first, last) in [(0, 4), (4, 6), (5, 5), (6, 9)] {
-                let all: Vec<bool> = (first..=last).map(|value| matcher.accepts_int(value)).collect();
-                match matcher.accepts_range(first, last) {
-                    Verdict::Yes => assert!(all.iter().all(|is_kept| *is_kept), "{op:?} {text} {first} {last}"),
-                    Verdict::No => assert!(!all.contains(&true), "{op:?} {text} {first} {last}"),
-                    Verdict::Unsure => {}
-                }
-            }
-        }
     }
 }

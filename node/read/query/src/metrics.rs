@@ -25,8 +25,8 @@ pub mod scan;
 mod series_cells;
 pub mod sketch;
 pub mod summary;
-mod tables;
-mod tally;
+pub mod tables;
+pub mod tally;
 pub mod weight;
 
 use itertools::Itertools as _;

@@ -24,7 +24,7 @@ use crate::source::{Chunk, ColumnRef};
 use crate::value::{CompareOp, Static};
 
 #[derive(Clone, Debug)]
-pub(crate) enum Predicate {
+pub enum Predicate {
     All,
     Nothing,
     And(Vec<Predicate>),

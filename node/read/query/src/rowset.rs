@@ -7,7 +7,7 @@ use std::ops::Range;
 use crate::budget::BATCH;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RowSet {
+pub struct RowSet {
     words: Vec<u64>,
     rows: usize,
 }
@@ -20,7 +20,7 @@ impl RowSet {
         }
     }
 
-    pub(crate) fn full(rows: usize) -> RowSet {
+    pub fn full(rows: usize) -> RowSet {
         let mut set = RowSet {
             words: vec![u64::MAX; rows.div_ceil(64)],
             rows,
@@ -44,7 +44,7 @@ impl RowSet {
     }
 
     /// Rows for which `keep` returns true, 64 at a time.
-    pub(crate) fn from_fn(rows: usize, keep: impl Fn(usize) -> bool) -> RowSet {
+    pub fn from_fn(rows: usize, keep: impl Fn(usize) -> bool) -> RowSet {
         let mut set = RowSet::empty(rows);
         for (w, word) in set.words.iter_mut().enumerate() {
             let base = w * 64;
@@ -66,7 +66,7 @@ impl RowSet {
     }
 
     /// Rows whose value is accepted; one value per row.
-    pub(crate) fn from_values<T: Copy>(values: &[T], keep: impl Fn(T) -> bool) -> RowSet {
+    pub fn from_values<T: Copy>(values: &[T], keep: impl Fn(T) -> bool) -> RowSet {
         let mut set = RowSet::empty(values.len());
         for (word, chunk) in set.words.iter_mut().zip(values.chunks(64)) {
             let mut bits = 0u64;
@@ -80,7 +80,7 @@ impl RowSet {
 
     /// The positions of those `ascending` values that are in this set. Where values repeat, most words are empty or full, and
     /// are decided by their first and last value.
-    pub(crate) fn positions_in(&self, ascending: &[u32]) -> RowSet {
+    pub fn positions_in(&self, ascending: &[u32]) -> RowSet {
         let mut set = RowSet::empty(ascending.len());
         for (word, chunk) in set.words.iter_mut().zip(ascending.chunks(64)) {
             let (first, span) = (chunk[0], chunk[chunk.len() - 1].wrapping_sub(chunk[0]));
@@ -103,7 +103,7 @@ impl RowSet {
     }
 
     /// Rows of `within` whose value is accepted; one value per row. Skips every 64-row word that is empty in `within`.
-    pub(crate) fn from_values_within<T: Copy>(values: &[T], within: &RowSet, keep: impl Fn(T) -> bool) -> RowSet {
+    pub fn from_values_within<T: Copy>(values: &[T], within: &RowSet, keep: impl Fn(T) -> bool) -> RowSet {
         let mut set = RowSet::empty(values.len());
         let words = set.words.iter_mut().zip(&within.words);
         for ((word, wanted), chunk) in words.zip(values.chunks(64)) {
@@ -139,7 +139,7 @@ impl RowSet {
     }
 
     #[inline]
-    pub(crate) fn contains(&self, row: u32) -> bool {
+    pub fn contains(&self, row: u32) -> bool {
         self.words[row as usize / 64] >> (row % 64) & 1 == 1
     }
 
@@ -148,11 +148,11 @@ impl RowSet {
         self.rows
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.words.iter().all(|word| *word == 0)
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.words.iter().map(|word| word.count_ones() as usize).sum()
     }
 
@@ -163,7 +163,7 @@ impl RowSet {
         Some(rows)
     }
 
-    pub(crate) fn intersect_with(&mut self, other: &RowSet) {
+    pub fn intersect_with(&mut self, other: &RowSet) {
         self.words.iter_mut().zip(&other.words).for_each(|(a, b)| *a &= b);
     }
 
@@ -171,12 +171,12 @@ impl RowSet {
         self.words.iter_mut().zip(&other.words).for_each(|(a, b)| *a |= b);
     }
 
-    pub(crate) fn remove_all(&mut self, other: &RowSet) {
+    pub fn remove_all(&mut self, other: &RowSet) {
         self.words.iter_mut().zip(&other.words).for_each(|(a, b)| *a &= !b);
     }
 
     /// The rows in parts of [`BATCH`], so that the caller can check its budget in between.
-    pub(crate) fn batches(&self) -> impl Iterator<Item = RowBatch<'_>> {
+    pub fn batches(&self) -> impl Iterator<Item = RowBatch<'_>> {
         let words = self.words.chunks(BATCH / 64);
         words
             .zip((0u32..).step_by(BATCH))
@@ -196,7 +196,7 @@ impl RowSet {
     }
 
     /// Ascending.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = u32> + '_ {
+    pub fn iter(&self) -> impl Iterator<Item = u32> + '_ {
         self.words.iter().enumerate().flat_map(|(w, word)| {
             let mut bits = *word;
             std::iter::from_fn(move || {
@@ -212,7 +212,8 @@ impl RowSet {
 }
 
 /// Up to [`BATCH`] rows of a set.
-pub(crate) struct RowBatch<'s> {
+#[derive(Debug)]
+pub struct RowBatch<'s> {
     first: u32,
     words: &'s [u64],
 }
@@ -236,7 +237,7 @@ impl RowBatch<'_> {
     }
 
     /// The rows as ascending contiguous ranges; usually one range, because usually all rows are in the set.
-    pub(crate) fn runs(&self) -> impl Iterator<Item = Range<u32>> {
+    pub fn runs(&self) -> impl Iterator<Item = Range<u32>> {
         let (mut words, mut bits, mut base) = (self.words.iter(), 0, self.first.wrapping_sub(64));
         std::iter::from_fn(move || {
             while bits == 0 {
@@ -260,57 +261,5 @@ impl RowBatch<'_> {
                 }
             }
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn positions_of_ascending_values_equal_a_test_of_each() {
-        for (rows, repeats, stride) in [(0, 1, 1), (65, 1, 1), (1000, 1, 3), (1000, 7, 1), (1000, 150, 1)] {
-            let values = Vec::from_iter((0..rows).map(|row| row / repeats * stride));
-            for (period, members) in [(1, 0), (1, 1), (2, 1), (97, 1), (97, 96), (200, 100)] {
-                let set = RowSet::from_fn((rows * stride) as usize, |value| value % period < members);
-                let expected = RowSet::from_values(&values, |value| set.contains(value));
-                assert_eq!(
-                    set.positions_in(&values),
-                    expected,
-                    "{repeats} {stride} {period} {members}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn operations_are_correct_at_word_and_batch_boundaries() {
-        for rows in [0, 1, 63, 64, 65, 130, BATCH + 1, 2 * BATCH + 70] {
-            let full = RowSet::full(rows);
-            assert_eq!(full.len(), rows);
-            assert_eq!(full.iter().count(), rows);
-            assert_eq!(full, RowSet::from_fn(rows, |_| true));
-            for every in [1, 2, 3, BATCH] {
-                let some = RowSet::from_fn(rows, |row| row % every == 0);
-                let mut each = Vec::new();
-                for run in some.batches().flat_map(|batch| batch.runs().collect::<Vec<_>>()) {
-                    let joins = each.last().is_some_and(|last: &u32| last + 1 == run.start);
-                    assert!(!run.is_empty() && (!joins || (run.start as usize).is_multiple_of(BATCH)));
-                    each.extend(run);
-                }
-                assert_eq!(each, some.iter().collect::<Vec<_>>());
-            }
-            for every in [1, 2, 3, 64, 65, BATCH] {
-                let values: Vec<usize> = (0..rows).map(|row| row * 7 % 5).collect();
-                let within = RowSet::from_fn(rows, |row| row % every == 0);
-                let mut expected = RowSet::from_values(&values, |v| v < 2);
-                expected.intersect_with(&within);
-                assert_eq!(RowSet::from_values_within(&values, &within, |v| v < 2), expected);
-            }
-            let mut odd = RowSet::from_values(&(0..rows).collect::<Vec<_>>(), |v| v % 2 == 1);
-            assert_eq!(odd.len(), rows / 2);
-            odd.remove_all(&full);
-            assert!(odd.is_empty());
-        }
     }
 }

@@ -5,10 +5,10 @@
 //! truncated. Attribute names and span names with ids in them give way to the others.
 
 mod codec;
-mod entry;
+pub mod entry;
 mod list;
-mod merge;
-mod names;
+pub mod merge;
+pub mod names;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -161,7 +161,7 @@ pub struct TagValues {
 }
 
 /// The index of `string` in [`KINDS`].
-const STRING: u8 = 5;
+pub const STRING: u8 = 5;
 /// Types as Tempo names them, ascending.
 const KINDS: [&str; 6] = ["bool", "duration", "float", "int", "keyword", "string"];
 

@@ -207,7 +207,7 @@ impl Static {
     /// The value as results show it: a text longer than [`limits::SHOWN_BYTES_MAX`] is truncated, with a note of its
     /// length.
     #[inline]
-    pub(crate) fn shown(self) -> Static {
+    pub fn shown(self) -> Static {
         match self {
             Static::Str(text) if text.len() > limits::SHOWN_BYTES_MAX => Static::Str(shown_text(&text).into()),
             Static::List(items) => Static::List(match items.iter().any(Static::is_long) {
@@ -267,7 +267,7 @@ impl Static {
     }
 
     /// The elements of a list, or the one value; nil has none.
-    pub(crate) fn items(&self) -> &[Static] {
+    pub fn items(&self) -> &[Static] {
         match self {
             Static::Nil => &[],
             Static::List(items) => items,
@@ -353,7 +353,7 @@ impl Static {
 }
 
 /// Parses a string as a number.
-pub(crate) fn number(text: &str) -> Option<Static> {
+pub fn number(text: &str) -> Option<Static> {
     // `inf` and `nan` are not treated as numbers.
     let (first, last) = (text.as_bytes().first()?, text.as_bytes().last()?);
     if !last.is_ascii_digit() || !(first.is_ascii_digit() || matches!(first, b'-' | b'+' | b'.')) {
@@ -519,31 +519,4 @@ pub fn parse_duration(text: &str) -> Option<i64> {
         total = total.checked_add(part.checked_mul(u128::from(*unit_nanos))? / scale)?;
     }
     i64::try_from(total).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_texts_are_truncated() {
-        let max = limits::SHOWN_BYTES_MAX;
-        for length in [0, max - 1, max] {
-            let text = Static::str(&"x".repeat(length));
-            assert_eq!(text.clone().shown(), text);
-        }
-        for text in ["x".repeat(max + 1), "ö".repeat(30_000)] {
-            let Static::Str(shown) = Static::str(&text).shown() else {
-                panic!("a string stays a string")
-            };
-            let note = format!("… [{} bytes; whole in its trace]", Grouped(text.len() as u64));
-            let prefix = shown.strip_suffix(&note).unwrap();
-            assert!(
-                text.starts_with(prefix) && (max - 1..=max).contains(&shown.len()),
-                "{shown}"
-            );
-            let list = Static::List([Static::Int(1), Static::str(&text)].into());
-            assert_eq!(list.shown(), Static::List([Static::Int(1), Static::Str(shown)].into()));
-        }
-    }
 }

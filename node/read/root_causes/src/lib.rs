@@ -36,7 +36,7 @@ mod ranking;
 mod releases;
 mod repeats;
 mod report;
-mod rollouts;
+pub mod rollouts;
 mod sampling;
 mod seasonality;
 mod silence;

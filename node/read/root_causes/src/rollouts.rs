@@ -31,14 +31,14 @@ pub struct Rollout {
 }
 
 /// The requests of each release by step.
-type Releases = BTreeMap<String, Vec<u64>>;
+pub type Releases = BTreeMap<String, Vec<u64>>;
 
 /// A [`Rollout`] in a table of minutes.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Takeover<'a> {
-    minute: usize,
-    release: &'a str,
-    withdrawn: &'a str,
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Takeover<'a> {
+    pub minute: usize,
+    pub release: &'a str,
+    pub withdrawn: &'a str,
 }
 
 /// Adds the rollouts of a time that `known` lacks, and keeps the latest.
@@ -103,7 +103,7 @@ async fn second_of<S: Store>(store: &S, scope: &Scope, start: u64, found: &Takeo
 }
 
 /// The earliest first. The end of a release counts only if no later release tells of it.
-fn takeovers(releases: &Releases) -> Vec<Takeover<'_>> {
+pub fn takeovers(releases: &Releases) -> Vec<Takeover<'_>> {
     let minutes = releases.values().next().map_or(0, Vec::len);
     let all = Vec::from_iter((0..minutes).map(|at| releases.values().map(|own| own[at]).sum::<u64>()));
     let named = releases.iter().map(|(name, own)| (name.as_str(), own));
@@ -136,7 +136,7 @@ fn takeovers(releases: &Releases) -> Vec<Takeover<'_>> {
 }
 
 /// The minutes in which a release began to serve, from its requests and those of all releases.
-fn beginnings(own: &[u64], all: &[u64]) -> impl Iterator<Item = usize> {
+pub fn beginnings(own: &[u64], all: &[u64]) -> impl Iterator<Item = usize> {
     let sum = |counts: &[u64]| counts.iter().sum::<u64>() as f64;
     let end = own.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
     (0..end).filter(|at| own[*at] > 0).filter(move |&at| {
@@ -146,33 +146,4 @@ fn beginnings(own: &[u64], all: &[u64]) -> impl Iterator<Item = usize> {
             .map_or(0, |last| last + 1);
         sum(&all[idle_from..at]) * sum(&own[at..end]) / sum(&all[at..end]) >= MISSED_MIN
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_rollout_and_a_rollback_begin_and_a_rare_canary_does_not() {
-        let begun = |own: [u64; 6]| Vec::from_iter(beginnings(&own, &[60; 6]));
-        assert_eq!(begun([0, 0, 30, 60, 10, 0]), [2]);
-        assert_eq!(begun([60, 60, 30, 0, 50, 60]), [4]);
-        assert_eq!(begun([1, 0, 0, 1, 0, 1]), [0; 0]);
-    }
-
-    #[test]
-    fn a_release_is_withdrawn_if_an_older_one_takes_its_requests() {
-        let changes = |new: [u64; 8]| {
-            let releases = [("new", new), ("old", new.map(|count| 60 - count))];
-            let releases = Releases::from(releases.map(|(name, own)| (name.to_owned(), own.into())));
-            let found = takeovers(&releases).into_iter();
-            Vec::from_iter(found.map(|one| format!("{}: +{} -{}", one.minute, one.release, one.withdrawn)))
-        };
-        assert_eq!(changes([0, 30, 30, 0, 0, 0, 0, 0]), ["1: +new -", "2: +old -new"]);
-        assert_eq!(changes([30, 30, 0, 0, 0, 0, 0, 0]), ["1: +old -new"]);
-        assert_eq!(changes([0, 30, 60, 60, 60, 60, 60, 60]), ["1: +new -"]);
-        assert_eq!(changes([0, 60, 60, 0, 0, 0, 0, 0]), ["1: +new -", "3: +old -"]);
-        // Its latest spans may only be late.
-        assert_eq!(changes([0, 30, 30, 30, 30, 30, 0, 0]), ["1: +new -"]);
-    }
 }

@@ -2,8 +2,8 @@
 //!
 //! Out of scope: the pools and their eviction ([`shard::read::cache`]), and the keys of stored bytes, indexes and filters (`shard`).
 
-pub(crate) mod names;
+pub mod names;
 pub(crate) mod row_groups;
-pub(crate) mod shared_traces;
+pub mod shared_traces;
 
 pub use shard::read::cache::Caches;

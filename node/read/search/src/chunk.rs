@@ -4,16 +4,13 @@
 //! that the query crate reads. Dense columns and attribute columns are borrowed without copying; nested columns are
 //! decoded on demand.
 
-pub(crate) mod expansion;
+pub mod expansion;
 pub(crate) mod folded;
 pub(crate) mod hidden;
 pub(crate) mod joined;
-mod owner_values;
+pub mod owner_values;
 pub mod row_group;
-pub(crate) mod viewed;
-
-#[cfg(test)]
-mod tests;
+pub mod viewed;
 
 use std::sync::Arc;
 
@@ -62,7 +59,7 @@ impl<'a> TableChunk<'a> {
     }
 
     /// This chunk, with the LLM messages that a query reads kept and charged in `expansion`, which serves no other table.
-    pub(crate) fn expanding_into(self, expansion: &'a Expansion<'a>) -> Self {
+    pub fn expanding_into(self, expansion: &'a Expansion<'a>) -> Self {
         Self {
             expansion: Some(expansion),
             ..self

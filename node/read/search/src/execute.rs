@@ -8,7 +8,7 @@ pub(crate) mod block_aggregates;
 pub(crate) mod copies;
 pub(crate) mod driver;
 pub mod executor;
-pub(crate) mod exemplars;
+pub mod exemplars;
 pub mod fair_scheduler;
 pub(crate) mod operator;
 pub mod scan;

@@ -52,7 +52,7 @@ impl WholeTrace {
     /// The spans, for another node. Each resource and scope is written where it differs from the previous span's.
     ///
     /// The format repeats a resource for each of its scopes. The trace is cut where that exceeds [`OWNER_BYTES_MAX`].
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let table = &self.spans;
         let owners_of = |row: &u32| (table.resource()[*row as usize], table.scope()[*row as usize]);
         let mut rows = Vec::from_iter(0..table.len() as u32);
@@ -89,7 +89,7 @@ impl WholeTrace {
     }
 
     /// Adds the output of [`WholeTrace::encode`].
-    pub(crate) fn add_encoded(&mut self, mut bytes: &[u8]) -> Result<(), Malformed> {
+    pub fn add_encoded(&mut self, mut bytes: &[u8]) -> Result<(), Malformed> {
         let from = &mut bytes;
         let (is_cut, (inspected_bytes, reads)) = <(bool, (u64, u64))>::read(from)?;
         self.is_cut |= is_cut;
@@ -269,41 +269,4 @@ pub(crate) fn copy_rows(pieces: &[SpanRows], traces: &[TraceId], whole: &mut Who
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use model::otlp::span_field;
-    use model::proto::write_bytes;
-
-    use super::*;
-
-    #[test]
-    fn spans_that_alternate_between_resources_are_sent_with_each_resource_once() {
-        let mut whole = WholeTrace {
-            spans: SpanTable::new(),
-            ..WholeTrace::default()
-        };
-        let resources = [b'a', b'b'].map(|letter| whole.spans.intern_resource(None, &[letter; 100_000]));
-        let scope = whole.spans.intern_scope(None, b"");
-        for number in 1..=100_u64 {
-            let mut span = Vec::new();
-            write_bytes(&mut span, span_field::TRACE_ID, &[1; 16]);
-            write_bytes(&mut span, span_field::SPAN_ID, &number.to_be_bytes());
-            whole
-                .spans
-                .append(resources[number as usize % 2], scope, &span)
-                .unwrap();
-        }
-
-        let encoded = whole.encode();
-        assert!(encoded.len() < 300_000, "{}", encoded.len());
-        let mut received = WholeTrace {
-            spans: SpanTable::new(),
-            ..WholeTrace::default()
-        };
-        received.add_encoded(&encoded).unwrap();
-        assert_eq!(received.spans.len(), 100);
-        assert!(!received.is_cut);
-    }
 }

@@ -135,21 +135,21 @@ impl Identity {
 }
 
 /// The handler of a message, with a link to its sender. The fields are in the order by which [`outer_layers`] sorts.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct LinkedRequest<'a> {
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LinkedRequest<'a> {
     /// A number for the trace that it links to.
-    link: u32,
-    service: &'a str,
-    start_unix_nanos: u64,
-    end_unix_nanos: Reverse<u64>,
-    library: &'a str,
-    trace: u32,
-    row: u32,
+    pub link: u32,
+    pub service: &'a str,
+    pub start_unix_nanos: u64,
+    pub end_unix_nanos: Reverse<u64>,
+    pub library: &'a str,
+    pub trace: u32,
+    pub row: u32,
 }
 
 /// By row: the request of another library, in another trace, that encloses it and has the same sender. The classifier sees one
 /// trace at a time, so it counts both. Only pairs within one chunk are found.
-fn outer_layers(mut requests: Vec<LinkedRequest<'_>>) -> BTreeMap<u32, u32> {
+pub fn outer_layers(mut requests: Vec<LinkedRequest<'_>>) -> BTreeMap<u32, u32> {
     requests.sort_unstable();
     let pairs = requests.iter().zip(requests.iter().skip(1)).filter(|(outer, inner)| {
         let has_same_sender = outer.link == inner.link && outer.service == inner.service;
@@ -348,31 +348,5 @@ impl Report {
             }));
         }
         lines
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_job_in_two_traces_has_one_sender_and_two_libraries() {
-        let request = |row: u32, link, library, time: std::ops::Range<u64>| LinkedRequest {
-            link,
-            service: "worker",
-            start_unix_nanos: time.start,
-            end_unix_nanos: Reverse(time.end),
-            library,
-            trace: row,
-            row,
-        };
-        let requests = vec![
-            request(0, 7, "active_job", 1..9),
-            request(1, 7, "sidekiq", 0..10),
-            request(2, 7, "sidekiq", 20..30),
-            request(3, 7, "sidekiq", 21..29),
-            request(4, 8, "active_job", 22..28),
-        ];
-        assert_eq!(outer_layers(requests), [(0, 1)].into());
     }
 }

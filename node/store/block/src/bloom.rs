@@ -41,7 +41,7 @@ fn block_of(hash: u64, blocks: usize) -> usize {
 }
 
 /// The size in bytes of a filter for `keys` distinct keys.
-pub(crate) fn bytes_for(keys: usize, bits_per_key: f64) -> usize {
+pub fn bytes_for(keys: usize, bits_per_key: f64) -> usize {
     ((keys as f64 * bits_per_key / 8.0) as usize)
         .div_ceil(BLOCK_BYTES)
         .max(1)
@@ -49,7 +49,7 @@ pub(crate) fn bytes_for(keys: usize, bits_per_key: f64) -> usize {
 }
 
 /// Builds the bytes of a filter over distinct `hashes`, `size` bytes long (a multiple of 32).
-pub(crate) fn build(hashes: impl Iterator<Item = u64>, size: usize) -> Vec<u8> {
+pub fn build(hashes: impl Iterator<Item = u64>, size: usize) -> Vec<u8> {
     let blocks = size / BLOCK_BYTES;
     let mut words = vec![[0u32; 8]; blocks];
     for h in hashes {
@@ -66,7 +66,7 @@ pub(crate) fn offset_of(hash: u64, size: usize) -> usize {
 }
 
 /// Probes a filter. An empty filter returns true.
-pub(crate) fn may_contain(filter: &[u8], hash: u64) -> bool {
+pub fn may_contain(filter: &[u8], hash: u64) -> bool {
     if filter.len() < BLOCK_BYTES {
         return true;
     }
@@ -75,32 +75,4 @@ pub(crate) fn may_contain(filter: &[u8], hash: u64) -> bool {
         .chunks_exact(4)
         .zip(masks(hash))
         .all(|(word, mask)| u32::from_le_bytes([word[0], word[1], word[2], word[3]]) & mask != 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::format::TRACE_FILTER_BITS;
-
-    #[test]
-    fn no_false_negatives_and_few_false_positives() {
-        for (rate, bits) in [(0.01, 10.5), (0.001, TRACE_FILTER_BITS)] {
-            let keys: Vec<u64> = (0..20_000u64).map(|i| hash(7, &i.to_le_bytes())).collect();
-            let filter = build(keys.iter().copied(), bytes_for(keys.len(), bits));
-            assert!(keys.iter().all(|k| may_contain(&filter, *k)));
-            let false_positives = (0..200_000u64)
-                .filter(|i| may_contain(&filter, hash(8, &i.to_le_bytes())))
-                .count();
-            assert!(
-                (false_positives as f64) < 200_000.0 * rate * 1.2,
-                "{false_positives} at {rate}"
-            );
-        }
-    }
-
-    #[test]
-    fn an_empty_filter_rules_out_nothing() {
-        assert!(may_contain(&[], 5));
-        assert!(!may_contain(&build([].iter().copied(), 32), 5));
-    }
 }

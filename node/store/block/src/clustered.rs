@@ -40,10 +40,10 @@ fn key_hash(key: &[u8]) -> u16 {
 }
 
 /// Decompressed frames by number, as [`Frame::decompress`] leaves them.
-pub(crate) type OpenFrames = HashMap<usize, Text>;
+pub type OpenFrames = HashMap<usize, Text>;
 
 #[derive(Debug)]
-pub(crate) struct Frame<'a> {
+pub struct Frame<'a> {
     ids: Range<u32>,
     packed: &'a [u8],
     plain_bytes: usize,
@@ -53,7 +53,7 @@ pub(crate) struct Frame<'a> {
 
 impl Frame<'_> {
     /// Replaces `entries` by those of the frame, each with its [prefix](PREFIX_BYTES).
-    pub(crate) fn decompress(&self, entries: &mut Text) -> Result<(), CorruptPage> {
+    pub fn decompress(&self, entries: &mut Text) -> Result<(), CorruptPage> {
         decompress_into(self.packed, self.plain_bytes, &mut entries.bytes).ok_or(BAD)?;
         entries.offsets.truncate(1);
         let mut c = ByteReader::new(&entries.bytes);
@@ -66,7 +66,7 @@ impl Frame<'_> {
 }
 
 /// Reads the directory at the end of a dictionary page.
-pub(crate) fn read_frames(page: &[u8]) -> Option<Vec<Frame<'_>>> {
+pub fn read_frames(page: &[u8]) -> Option<Vec<Frame<'_>>> {
     let (page, length) = page.split_last_chunk()?;
     let (packed, directory) = page.split_at(page.len().checked_sub(u32::from_le_bytes(*length) as usize)?);
     let (mut packed, mut c) = (ByteReader::new(packed), ByteReader::new(directory));
@@ -111,7 +111,7 @@ impl Chunk<'_> {
 
     /// The fields that `rows` have in a clustered tail, numbered from the range's start. With a `key`, most rows that lack it are
     /// left out. `open` keeps the frames that the rows after these probably need.
-    pub(crate) fn clustered_rows(
+    pub fn clustered_rows(
         &self,
         rows: &Range<u32>,
         key: Option<&[u8]>,
@@ -174,6 +174,3 @@ impl Chunk<'_> {
         Ok(found)
     }
 }
-
-#[cfg(test)]
-mod tests;

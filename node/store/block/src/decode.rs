@@ -15,7 +15,7 @@ use crate::{rle, split};
 
 /// The location and description of corrupt bytes in a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct CorruptPage {
+pub struct CorruptPage {
     /// Offset in the chunk.
     pub at: u32,
     pub what: &'static str,
@@ -29,7 +29,7 @@ impl CorruptPage {
 
 /// Values of some rows of a chunk.
 #[derive(Debug, Clone)]
-pub(crate) struct Decoded {
+pub struct Decoded {
     /// The rows that have a value, relative to the first decoded row; `None` if every row has one.
     pub rows: Option<Vec<u32>>,
     pub values: Plain,
@@ -37,7 +37,7 @@ pub(crate) struct Decoded {
 
 /// Decoded values in their physical type.
 #[derive(Debug, Clone)]
-pub(crate) enum Plain {
+pub enum Plain {
     Ids { ids: Vec<u32>, dictionary: Dictionary },
     Text(Text),
     Numbers(Vec<u64>),
@@ -48,7 +48,7 @@ pub(crate) enum Plain {
 
 /// A decoded dictionary page.
 #[derive(Debug, Clone)]
-pub(crate) enum Dictionary {
+pub enum Dictionary {
     Text(Text),
     Numbers(Vec<u64>),
     Fixed16(Vec<[u8; 16]>),
@@ -138,7 +138,7 @@ impl StoredPage<'_> {
 
 /// One column chunk: its bytes and their metadata.
 #[derive(Debug)]
-pub(crate) struct Chunk<'a> {
+pub struct Chunk<'a> {
     pub meta: &'a ChunkMeta,
     pub bytes: &'a [u8],
     pub form: Form,
@@ -178,7 +178,7 @@ impl Chunk<'_> {
 
     /// Decodes the pages `from..to`. Rows are numbered from the start of page `from`, and are listed only if some are
     /// null.
-    pub(crate) fn decode(&self, from: usize, to: usize) -> Result<Decoded, CorruptPage> {
+    pub fn decode(&self, from: usize, to: usize) -> Result<Decoded, CorruptPage> {
         let first_row = from as u32 * PAGE_ROWS;
         let mut rows: Option<Vec<u32>> = None;
         let dictionary = self.dictionary()?;

@@ -26,7 +26,7 @@ const DIRECT_RANGE: u64 = 1 << 16;
 
 /// Encodes the chunks of one writer. Keeps every scratch buffer between chunks.
 #[derive(Debug)]
-pub(crate) struct Chunker {
+pub struct Chunker {
     encoder: ChunkEncoder,
     ids: Vec<u32>,
     dictionary: Vec<u8>,
@@ -55,14 +55,14 @@ pub(crate) type EncodedColumn = Vec<EncodedChunk>;
 
 /// A finished chunk. Its buffer has no spare capacity, because thousands of chunks wait to be written.
 #[derive(Debug)]
-pub(crate) struct EncodedChunk {
+pub struct EncodedChunk {
     pub bytes: Bytes,
     pub compress: Compress,
     pub meta: ChunkMeta,
 }
 
 impl Chunker {
-    pub(crate) fn new() -> io::Result<Self> {
+    pub fn new() -> io::Result<Self> {
         Ok(Self {
             encoder: ChunkEncoder::new()?,
             ids: Vec::new(),
@@ -173,7 +173,7 @@ impl Chunker {
     }
 
     /// Encodes a tail without LLM messages: [clustered](crate::clustered) if that pays, else PLAIN.
-    pub(crate) fn tail(&mut self, rows: u32, tail: SparseView<'_>) -> io::Result<EncodedChunk> {
+    pub fn tail(&mut self, rows: u32, tail: SparseView<'_>) -> io::Result<EncodedChunk> {
         let (extent, ends, bytes) = (
             Extent::optional(rows, tail.rows),
             &tail.text.offsets[1..],

@@ -115,7 +115,7 @@ pub(crate) fn should_use_number_dictionary(values: usize, distinct: usize) -> bo
 }
 
 /// Bits per key of the trace-id filter, for a false positive rate of 0.1 %.
-pub(crate) const TRACE_FILTER_BITS: f64 = 16.9;
+pub const TRACE_FILTER_BITS: f64 = 16.9;
 
 /// Maximum distinct values per key that the catalogue (the attribute statistics) lists. The lists feed autocompletion.
 pub const CATALOGUE_VALUES_MAX: usize = 256;

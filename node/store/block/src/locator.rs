@@ -12,7 +12,7 @@ use model::ByteReader;
 use crate::bloom::{self, BLOCK_BYTES};
 
 /// The value of a trace that may be in any run, because another run has a trace with the same hash.
-pub(crate) const ANY_RUN: u16 = u16::MAX;
+pub const ANY_RUN: u16 = u16::MAX;
 const HEAD_BYTES: usize = BLOCK_BYTES;
 /// With fewer cells, the construction nearly always fails.
 const CELLS_PER_KEY: f64 = 1.23;
@@ -20,14 +20,14 @@ pub(crate) const BITS_PER_KEY: f64 = 16.0 * CELLS_PER_KEY;
 
 /// A trace's hash and its run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Located {
+pub struct Located {
     /// Bytes, so that the struct has no padding.
     hash: [u8; 8],
     run: u16,
 }
 
 impl Located {
-    pub(crate) fn new(hash: u64, run: usize) -> Self {
+    pub fn new(hash: u64, run: usize) -> Self {
         Self {
             hash: hash.to_le_bytes(),
             run: u16::try_from(run).unwrap_or(ANY_RUN),
@@ -40,7 +40,7 @@ impl Located {
 }
 
 /// Sorts the traces, and leaves one entry for each hash.
-pub(crate) fn deduplicate(traces: &mut Vec<Located>) {
+pub fn deduplicate(traces: &mut Vec<Located>) {
     traces.sort_unstable_by_key(|trace| trace.hash());
     traces.dedup_by(|next, kept| {
         if next.hash == kept.hash && next.run != kept.run {
@@ -59,7 +59,7 @@ fn cells_of(hash: u64, seed: u64, part_length: usize) -> [usize; 3] {
 }
 
 /// The locator of traces with [distinct hashes](deduplicate).
-pub(crate) fn build(traces: &[Located], runs: usize) -> Vec<u8> {
+pub fn build(traces: &[Located], runs: usize) -> Vec<u8> {
     let part_length =
         ((traces.len() as f64 * CELLS_PER_KEY / 3.0) as usize + BLOCK_BYTES).next_multiple_of(BLOCK_BYTES);
     let mut solutions = (0u64..).filter_map(|seed| Some((seed, solve(traces, seed, part_length)?)));
@@ -146,38 +146,6 @@ impl Head {
 }
 
 /// [`Head::run`] of a whole locator. Without a locator it is [`ANY_RUN`].
-pub(crate) fn run_of(locator: &[u8], hash: u64) -> Option<u16> {
+pub fn run_of(locator: &[u8], hash: u64) -> Option<u16> {
     Head::read(locator, locator.len()).map_or(Some(ANY_RUN), |head| head.run(hash, |at| &locator[at..]))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn hash(number: usize) -> u64 {
-        bloom::hash(0, &number.to_le_bytes())
-    }
-
-    #[test]
-    fn each_trace_has_its_run_and_few_others_have_any() {
-        for count in [0, 1, 2, 50, 1_000, 30_000] {
-            let locator = build(&Vec::from_iter((0..count).map(|n| Located::new(hash(n), n % 100))), 100);
-            assert!((0..count).all(|n| run_of(&locator, hash(n)) == Some((n % 100) as u16)));
-            let false_positives = (count..count + 10_000)
-                .filter_map(|n| run_of(&locator, hash(n)))
-                .count();
-            assert!(false_positives < 40, "{false_positives}");
-            assert!(locator.len() <= count * 5 / 2 + 512);
-        }
-    }
-
-    #[test]
-    fn equal_hashes_in_two_runs_are_sought_in_all() {
-        let mut traces = vec![Located::new(7, 0), Located::new(8, 1), Located::new(7, 1)];
-        deduplicate(&mut traces);
-        assert_eq!(
-            [7, 8].map(|hash| run_of(&build(&traces, 2), hash)),
-            [Some(ANY_RUN), Some(1)]
-        );
-    }
 }

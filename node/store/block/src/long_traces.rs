@@ -57,7 +57,7 @@ impl LongTraceList {
         read_checked(reader, object, 0..length, open).await
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<(TenantId, Self)> {
+    pub fn decode(bytes: &[u8]) -> Option<(TenantId, Self)> {
         let mut c = ByteReader::new(bytes);
         c.u16().filter(|version| *version == VERSION)?;
         let tenant = TenantId::new(std::str::from_utf8(c.bytes()?).ok()?).ok()?;
@@ -101,34 +101,5 @@ impl LongTraceList {
     /// Approximate heap bytes.
     pub fn memory_bytes(&self) -> usize {
         self.traces.len() * (size_of::<LongTrace>() + 64)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::trace_index::open_directory;
-
-    proptest! {
-        #[test]
-        fn a_list_round_trips_and_ends_like_an_empty_index(
-            (unread, traces) in any::<(Vec<u128>, Vec<([u8; 16], u64, [(u64, u64); 2])>)>(),
-        ) {
-            let trace = |(id, found_unix_nanos, times)| LongTrace {
-                id: TraceId(id),
-                found_unix_nanos,
-                times: TimeCoverage::from_iter(times),
-            };
-            let list = LongTraceList {
-                unread: unread.into_iter().map(BlockId).collect(),
-                traces: traces.into_iter().map(trace).collect(),
-            };
-            let (file, length) = list.encode(&TenantId::single()).unwrap();
-            let (own, ending) = file.split_at(length as usize);
-            prop_assert_eq!(LongTraceList::decode(&own[..own.len() - 4]), Some((TenantId::single(), list)));
-            prop_assert!(open_directory(&"list".into(), length, ending).unwrap().1.is_empty());
-        }
     }
 }

@@ -13,7 +13,7 @@
 //! A merge is CPU-bound and may run for seconds without yielding, so run it on a blocking thread.
 
 pub(crate) mod clustering;
-mod partitions;
+pub mod partitions;
 mod piece;
 pub(crate) mod seam;
 

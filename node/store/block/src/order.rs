@@ -7,9 +7,6 @@
 //!
 //! Siblings are ordered by start, then span id, so that the order does not depend on the source of the spans.
 
-#[cfg(test)]
-mod tests;
-
 use model::tree::{Linker, Node};
 use model::{TraceId, llm_messages};
 
@@ -18,11 +15,11 @@ use crate::parts::text_at;
 use crate::rows::RowsView;
 
 /// The sentinel for "no row".
-pub(crate) const NONE: u32 = model::tree::NONE;
+pub const NONE: u32 = model::tree::NONE;
 
 /// One trace of the batch, in id order.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TraceSlot {
+pub struct TraceSlot {
     pub id: TraceId,
     /// Position of its first row.
     pub start: u32,
@@ -36,7 +33,7 @@ pub(crate) struct TraceSlot {
 
 /// One row group of the batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Group {
+pub struct Group {
     /// Position of its first row.
     pub start: u32,
     /// One past its last row.
@@ -59,7 +56,7 @@ impl Group {
 
 /// The order of a batch of rows.
 #[derive(Debug, Default)]
-pub(crate) struct Layout {
+pub struct Layout {
     /// Per source row (sources concatenated): its position, or [`NONE`] for a row that is left out.
     pub position: Vec<u32>,
     /// Per position: the number of descendants.
@@ -75,7 +72,7 @@ pub(crate) struct Layout {
 
 impl Layout {
     /// The number of rows in the layout.
-    pub(crate) fn rows(&self) -> usize {
+    pub fn rows(&self) -> usize {
         self.desc.len()
     }
 
@@ -85,7 +82,7 @@ impl Layout {
 
     /// Removes the last row group if it has at most half the rows of the one before it, and returns its first trace; its
     /// rows are written with the next batch. A piece of a split trace is never removed.
-    pub(crate) fn defer_small_group(&mut self) -> Option<TraceId> {
+    pub fn defer_small_group(&mut self) -> Option<TraceId> {
         let [.., before, last] = self.groups.as_slice() else {
             return None;
         };
@@ -119,7 +116,7 @@ struct Scratch {
 }
 
 /// Sorts the rows of `sources`, except `left_out`, and divides them into row groups of `group_rows`.
-pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], group_rows: u32) -> Layout {
+pub fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], group_rows: u32) -> Layout {
     lay_out_only(sources, left_out, group_rows, &|_| true)
 }
 

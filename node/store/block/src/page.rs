@@ -24,7 +24,7 @@ use crate::{rle, split};
 
 /// How a chunk's values are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Encoding {
+pub enum Encoding {
     /// A dictionary page, then ids.
     Dict,
     /// PLAIN: consecutive values; byte arrays have a four-byte length prefix.
@@ -35,7 +35,7 @@ pub(crate) enum Encoding {
 
 /// One page's location and decoding parameters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct PageMeta {
+pub struct PageMeta {
     /// Bytes of the Thrift header before the page.
     pub header: u32,
     /// Bytes of the page after the header.
@@ -54,14 +54,14 @@ pub(crate) struct PageMeta {
 
 impl PageMeta {
     /// Bytes of the page, header included.
-    pub(crate) fn len(&self) -> u32 {
+    pub fn len(&self) -> u32 {
         self.header + self.stored
     }
 }
 
 /// The metadata that the reader needs for one column chunk. Only [`Encoding::Dict`] has a dictionary page.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ChunkMeta {
+pub struct ChunkMeta {
     pub encoding: Encoding,
     pub dictionary: Option<PageMeta>,
     pub pages: Vec<PageMeta>,
@@ -156,7 +156,7 @@ impl RawFields<'_> {
 
 /// Where zstd is used in a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Compress {
+pub enum Compress {
     /// No compression, for hot columns.
     Nothing,
     /// Only the dictionary page; ids stay uncompressed (DataPage V2 has a compression flag per page).

@@ -11,7 +11,7 @@ mod attribute;
 mod former;
 mod identity;
 mod pages;
-pub(crate) mod sizes;
+pub mod sizes;
 pub(crate) mod slices;
 mod streamed;
 mod tail;

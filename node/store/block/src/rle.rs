@@ -14,7 +14,7 @@ use model::proto::write_varint;
 /// byte or two); sixteen 4-bit ids take eight bytes.
 const RUN_MIN: usize = 16;
 /// Four ids of this width fit into a word, also if they begin in the middle of a byte.
-pub(crate) const EQUAL_WIDTH_MAX: u8 = 15;
+pub const EQUAL_WIDTH_MAX: u8 = 15;
 
 /// Bits needed for ids `0..=max`.
 pub(crate) fn bit_width(max: u32) -> u8 {
@@ -22,7 +22,7 @@ pub(crate) fn bit_width(max: u32) -> u8 {
 }
 
 /// Appends `ids` in the hybrid encoding, with `width` bits per id.
-pub(crate) fn encode(ids: &[u32], width: u8, out: &mut Vec<u8>) {
+pub fn encode(ids: &[u32], width: u8, out: &mut Vec<u8>) {
     let is_run = |ids: &[u32]| ids.iter().fold(0, |bits, id| bits | id ^ ids[0]) == 0;
     let (mut literal, mut at) = (0, 0);
     // Literals come in groups of eight, so a run can only begin after a whole group.
@@ -143,7 +143,7 @@ macro_rules! with_width {
 }
 
 /// Decodes ids into `out`, whose length must equal the number of encoded ids.
-pub(crate) fn decode(bytes: &[u8], width: u8, out: &mut [u32]) -> Option<()> {
+pub fn decode(bytes: &[u8], width: u8, out: &mut [u32]) -> Option<()> {
     with_width!(width, decode_width(bytes, out))
 }
 
@@ -155,7 +155,7 @@ fn decode_width<const W: usize>(bytes: &[u8], out: &mut [u32]) -> Option<()> {
 }
 
 /// Appends the ids at the ascending `positions` among `count` ids, and unpacks no others.
-pub(crate) fn select(bytes: &[u8], width: u8, count: usize, mut positions: &[usize], out: &mut Vec<u32>) -> Option<()> {
+pub fn select(bytes: &[u8], width: u8, count: usize, mut positions: &[usize], out: &mut Vec<u32>) -> Option<()> {
     each_piece(bytes, width, count, |at, piece| {
         let (Piece::Run { count, .. } | Piece::Literal { count, .. }) = piece;
         while let [position, later @ ..] = positions
@@ -175,7 +175,7 @@ pub(crate) fn select(bytes: &[u8], width: u8, count: usize, mut positions: &[usi
 }
 
 /// Sets bit `i` of `bits` if `is_wanted` has a 1 for the `i`-th of `count` ids. `None` if it has no entry for an id.
-pub(crate) fn mark(bytes: &[u8], width: u8, count: usize, is_wanted: &[u8], bits: &mut [u64]) -> Option<()> {
+pub fn mark(bytes: &[u8], width: u8, count: usize, is_wanted: &[u8], bits: &mut [u64]) -> Option<()> {
     let bits = bits.get_mut(..count.div_ceil(64))?;
     with_width!(width, mark_width(bytes, count, is_wanted, bits))
 }
@@ -192,7 +192,7 @@ fn mark_width<const W: usize>(bytes: &[u8], count: usize, is_wanted: &[u8], bits
 }
 
 /// [`mark`] for one wanted id, which is compared with the ids as they are packed. `width` is from 1 to [`EQUAL_WIDTH_MAX`].
-pub(crate) fn mark_equal(bytes: &[u8], width: u8, count: usize, wanted: u32, bits: &mut [u64]) -> Option<()> {
+pub fn mark_equal(bytes: &[u8], width: u8, count: usize, wanted: u32, bits: &mut [u64]) -> Option<()> {
     let bits = bits.get_mut(..count.div_ceil(64))?;
     with_width!(width, mark_equal_width(bytes, count, wanted, bits), 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15)
 }
@@ -285,7 +285,7 @@ fn word_at(bytes: &[u8], at: usize) -> u64 {
 }
 
 /// Appends `base + i` for every one-bit `i` of `count` definition levels (bit width 1), and returns their number.
-pub(crate) fn decode_rows(bytes: &[u8], count: usize, base: u32, rows: &mut Vec<u32>) -> Option<usize> {
+pub fn decode_rows(bytes: &[u8], count: usize, base: u32, rows: &mut Vec<u32>) -> Option<usize> {
     let before = rows.len();
     each_piece(bytes, 1, count, |at, piece| match piece {
         Piece::Run { value: 0, .. } => {}
@@ -303,7 +303,7 @@ pub(crate) fn decode_rows(bytes: &[u8], count: usize, base: u32, rows: &mut Vec<
 
 /// Visits those of the ascending rows `wanted` that have a value, each with the number of values before it. The `count` definition
 /// levels begin at row `base`. Returns the number of all values.
-pub(crate) fn rank_rows(
+pub fn rank_rows(
     bytes: &[u8],
     count: usize,
     base: u32,
@@ -356,7 +356,7 @@ pub(crate) fn ones(mut word: u64) -> impl Iterator<Item = u32> {
 
 /// Appends definition levels (0 or 1) for `count` rows of which `present` (ascending, relative to the page) hold a
 /// value.
-pub(crate) fn encode_rows(present: &[u32], count: usize, out: &mut Vec<u8>) {
+pub fn encode_rows(present: &[u32], count: usize, out: &mut Vec<u8>) {
     let mut bits = vec![0u8; count.div_ceil(8)];
     for &r in present {
         bits[r as usize / 8] |= 1 << (r % 8);
@@ -448,132 +448,5 @@ fn unpack<const W: usize>(mut packed: &[u8], out: &mut [u32]) {
     }
     if !last.is_empty() {
         last.copy_from_slice(&unpack_first::<W>(packed)[..last.len()]);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn assert_round_trip(ids: &[u32], width: u8) {
-        let mut bytes = Vec::new();
-        encode(ids, width, &mut bytes);
-        let mut back = vec![7; ids.len()];
-        decode(&bytes, width, &mut back).unwrap();
-        assert_eq!(back, ids, "width {width}");
-        let (positions, mut selected) = ((0..ids.len()).filter(|at| at % 7 < 2).collect::<Vec<_>>(), Vec::new());
-        select(&bytes, width, ids.len(), &positions, &mut selected).unwrap();
-        assert!(
-            selected.iter().eq(positions.iter().map(|at| &ids[*at])),
-            "width {width}"
-        );
-        assert!(select(&bytes, width, ids.len(), &[ids.len()], &mut selected).is_none());
-        if let Some(last) = ids.iter().max().filter(|_| width <= 16) {
-            let is_wanted: Vec<u8> = (0..=*last).map(|id| u8::from(id % 3 == 0)).collect();
-            let mut bits = vec![0; ids.len().div_ceil(64)];
-            mark(&bytes, width, ids.len(), &is_wanted, &mut bits).unwrap();
-            let marked = (0..bits.len() * 64).filter(|at| bits[at / 64] >> (at % 64) & 1 == 1);
-            assert!(
-                marked.eq((0..ids.len()).filter(|at| ids[*at].is_multiple_of(3))),
-                "width {width}"
-            );
-            assert!(mark(&bytes, width, ids.len(), &is_wanted[1..], &mut bits).is_none());
-        }
-        for wanted in ids
-            .iter()
-            .take(3)
-            .chain([&0])
-            .filter(|_| (1..=EQUAL_WIDTH_MAX).contains(&width))
-        {
-            let mut bits = vec![0; ids.len().div_ceil(64)];
-            mark_equal(&bytes, width, ids.len(), *wanted, &mut bits).unwrap();
-            let marked = (0..bits.len() * 64).filter(|at| bits[at / 64] >> (at % 64) & 1 == 1);
-            assert!(
-                marked.eq((0..ids.len()).filter(|at| ids[*at] == *wanted)),
-                "width {width}"
-            );
-        }
-        if !bytes.is_empty() {
-            assert!(decode(&bytes[..bytes.len() - 1], width, &mut back).is_none());
-        }
-    }
-
-    #[test]
-    fn every_width_and_run_shape_round_trips() {
-        let mut seed = 1u64;
-        let mut next = move || {
-            seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-            (seed >> 33) as u32
-        };
-        for width in 0..=32u8 {
-            let mask = ((1u64 << width) - 1) as u32;
-            for len in [0usize, 1, 7, 8, 9, 15, 16, 17, 63, 64, 65, 100, 1000, 8192] {
-                let random: Vec<u32> = (0..len).map(|_| next() & mask).collect();
-                assert_round_trip(&random, width);
-                let mut runs = Vec::new();
-                while runs.len() < len {
-                    let (v, n) = (next() & mask, 1 + next() as usize % 40);
-                    runs.extend(std::iter::repeat_n(v, n));
-                }
-                runs.truncate(len);
-                assert_round_trip(&runs, width);
-                assert_round_trip(&vec![mask; len], width);
-            }
-        }
-    }
-
-    #[test]
-    fn rows_round_trip_at_every_density() {
-        let mut seed = 3u64;
-        for count in [1usize, 5, 8, 9, 64, 100, 8191, 8192] {
-            for keep in [0u64, 1, 10, 50, 90, 99, 100] {
-                let rows: Vec<u32> = (0..count as u32)
-                    .filter(|_| {
-                        seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-                        (seed >> 33) % 100 < keep
-                    })
-                    .collect();
-                let mut bytes = Vec::new();
-                encode_rows(&rows, count, &mut bytes);
-                let mut back = Vec::new();
-                assert_eq!(decode_rows(&bytes, count, 1000, &mut back), Some(rows.len()));
-                assert_eq!(
-                    back,
-                    rows.iter().map(|r| r + 1000).collect::<Vec<_>>(),
-                    "{count} {keep}"
-                );
-                for step in [1, 3, 65] {
-                    let wanted = Vec::from_iter((1000..1000 + count as u32).step_by(step));
-                    let mut ranked = Vec::new();
-                    let values = rank_rows(&bytes, count, 1000, &wanted, |row, rank| ranked.push((row, rank)));
-                    let expected = wanted
-                        .iter()
-                        .filter_map(|row| Some((*row, back.binary_search(row).ok()?)));
-                    assert_eq!(
-                        (values, ranked),
-                        (Some(rows.len()), expected.collect()),
-                        "{count} {keep}"
-                    );
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn malformed_runs_are_refused() {
-        for bytes in [
-            &[][..],
-            &[0x00],
-            &[0x01],
-            &[0xff; 6],
-            &[0x02],
-            &[0x03],
-            &[0xfe, 0xff, 0xff, 0xff, 0x0f, 1],
-        ] {
-            assert!(decode(bytes, 3, &mut [0; 100]).is_none(), "{bytes:?}");
-            assert!(decode_rows(bytes, 100, 0, &mut Vec::new()).is_none(), "{bytes:?}");
-        }
-        // An RLE value wider than the bit width would index past the dictionary's power of two.
-        assert!(decode(&[16, 9], 3, &mut [0; 8]).is_none());
     }
 }

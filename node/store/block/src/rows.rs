@@ -40,7 +40,7 @@ impl<'a> TextView<'a> {
         slice_at(self.offsets, self.bytes, index)
     }
 
-    pub(crate) fn iter(self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone {
+    pub fn iter(self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone {
         (0..self.len()).map(move |index| self.get(index))
     }
 }

@@ -166,7 +166,7 @@ impl Field {
 
 /// The physical form of a column's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub enum Form {
     Fixed8,
     Fixed16,
     Int32,

@@ -4,7 +4,7 @@
 //! go through 8 x 8 byte transposes, a few operations per value instead of eight loads.
 
 /// Appends the eight byte streams of `values`.
-pub(crate) fn encode(values: &[u64], out: &mut Vec<u8>) {
+pub fn encode(values: &[u64], out: &mut Vec<u8>) {
     let n = values.len();
     let start = out.len();
     out.resize(start + 8 * n, 0);
@@ -42,7 +42,7 @@ pub(crate) fn pick(bytes: &[u8], n: usize, indexes: &[usize], out: &mut Vec<u64>
 
 /// Appends the values whose streams are `bytes`; `false` if the length is not a multiple of eight.
 #[must_use]
-pub(crate) fn decode(bytes: &[u8], out: &mut Vec<u64>) -> bool {
+pub fn decode(bytes: &[u8], out: &mut Vec<u64>) -> bool {
     if !bytes.len().is_multiple_of(8) {
         return false;
     }
@@ -94,27 +94,4 @@ fn transpose(mut m: [u64; 8]) -> [u64; 8] {
         swap(&mut m, i, i + 1, 8, 0x00ff_00ff_00ff_00ff);
     }
     m
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn streams_follow_the_format_and_round_trip() {
-        for n in [0usize, 1, 7, 8, 9, 100, 8192] {
-            let values: Vec<u64> = (0..n as u64).map(|i| i.wrapping_mul(0x9e37_79b9_7f4a_7c15)).collect();
-            let mut bytes = Vec::new();
-            encode(&values, &mut bytes);
-            for (i, v) in values.iter().enumerate() {
-                for (s, byte) in v.to_le_bytes().iter().enumerate() {
-                    assert_eq!(bytes[s * n + i], *byte);
-                }
-            }
-            let mut back = Vec::new();
-            assert!(decode(&bytes, &mut back));
-            assert_eq!(back, values);
-        }
-        assert!(!decode(&[1, 2, 3], &mut Vec::new()));
-    }
 }

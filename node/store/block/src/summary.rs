@@ -423,7 +423,7 @@ impl Summary {
     }
 
     /// Adds `other`, at the coarser grain of the two.
-    fn add(&mut self, other: &Self) {
+    pub fn add(&mut self, other: &Self) {
         let grain = self.grain.zip(other.grain).map(|(own, other)| own.max(other));
         *self = Self::sum(&[self, other], grain);
         self.fold_names();
@@ -488,7 +488,7 @@ impl Summary {
     }
 
     /// Brings the summary within its limits: first the services, names and weights, then the cells.
-    fn shrink(&mut self, cells_max: usize) {
+    pub fn shrink(&mut self, cells_max: usize) {
         let named = |group: &Group| matches!(group.service, Service::Named(_)).then(|| group.service.clone());
         let services = self.rarest(SERVICES_MAX, named);
         let operations = self.rarest(OPERATIONS_MAX, Group::operation);
@@ -516,38 +516,6 @@ impl Summary {
             if self.is_too_large(cells_max) {
                 *self = Self::sum(&[self], coarser);
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use model::cells::Histogram;
-
-    use super::*;
-
-    /// One span in each five-minute interval of two hours.
-    fn two_hours() -> Summary {
-        let mut summary = Summary::default();
-        summary.groups.push(Group::new(Service::Unnamed, 0, 0));
-        let mut histogram = Histogram::default();
-        for interval in 1..=24 {
-            histogram.add(5);
-            summary.cells.push_histogram(0, interval, 1, &mut histogram);
-        }
-        summary
-    }
-
-    #[test]
-    fn a_grain_with_too_many_cells_is_dropped_from_a_summary_and_its_merges() {
-        let (fine, hour) = (Some(Grain::FiveMinutes), Some(Grain::Hour));
-        for (cells_max, grain, spans) in [(24, fine, vec![2; 24]), (23, hour, vec![24; 2]), (1, None, Vec::new())] {
-            let mut large = two_hours();
-            large.shrink(cells_max);
-            let mut merged = two_hours();
-            merged.add(&large);
-            assert_eq!(merged.grain, grain);
-            assert_eq!(merged.cells.iter().map(|cell| cell.spans).collect::<Vec<_>>(), spans);
         }
     }
 }

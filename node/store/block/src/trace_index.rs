@@ -157,7 +157,7 @@ fn read_entry(c: &mut ByteReader<'_>) -> Option<(u64, Place)> {
 }
 
 /// Parses the bytes from the directory's start at `offset` to the end of the index.
-pub(crate) fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
+pub fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
     let corrupt = |at: usize, what| Error::corrupt(object, offset + at as u64, what);
     let start = bytes.len().saturating_sub(TAIL_BYTES as usize);
     let (packed, tail) = bytes.split_at(start);

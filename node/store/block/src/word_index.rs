@@ -9,8 +9,8 @@
 //!
 //! Invariant: no false negatives. Among ten billion spans, one absent word in fifteen costs a row group's read.
 
-mod collect;
-pub(crate) mod page;
+pub mod collect;
+pub mod page;
 mod writer;
 
 use std::ops::Range;
@@ -28,8 +28,8 @@ use crate::trace_index::{TAIL_BYTES, open_directory};
 
 /// Maximum slots of one index.
 pub const SLOTS_MAX: u64 = 1 << SLOT_BITS;
-const SLOT_BITS: u32 = 20;
-const HASH_BITS: u32 = 36;
+pub const SLOT_BITS: u32 = 20;
+pub const HASH_BITS: u32 = 36;
 /// Version 1 lacks the words of [whole texts](model::words::of_whole_text).
 const VERSION: u16 = 2;
 const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
@@ -37,7 +37,7 @@ const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
 /// A hash followed by a slot.
 type Posting = u64;
 
-fn hash_of(word: Word) -> u64 {
+pub fn hash_of(word: Word) -> u64 {
     word.0 >> (64 - HASH_BITS)
 }
 

@@ -9,4 +9,5 @@ mod query_apis;
 mod replay;
 mod saved_files;
 mod tempo_blocks;
+mod unit;
 mod windows;

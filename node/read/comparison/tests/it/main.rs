@@ -20,5 +20,6 @@ mod requests;
 mod sampling;
 mod selections;
 mod surveys;
+mod unit;
 mod verdicts;
 mod watching;

@@ -26,7 +26,8 @@ use crate::value::Static;
 /// long as scanning a thousand rows.
 const FEW_TRACES: usize = 256;
 
-pub(crate) struct Context<'c> {
+#[expect(missing_debug_implementations, reason = "a chunk has none")]
+pub struct Context<'c> {
     pub(crate) chunk: &'c dyn Chunk,
     pub(crate) budget: &'c Budget,
     pub(crate) rows: usize,

@@ -29,7 +29,7 @@ use crate::source::{Chunk, ColumnRef, Distinct};
 use crate::value::{CompareOp, Static};
 
 /// The rows of `within` that satisfy `predicate`.
-pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) -> Result<RowSet> {
+pub fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) -> Result<RowSet> {
     if within.is_empty() {
         return Ok(within.clone());
     }

@@ -105,7 +105,7 @@ pub(crate) fn raw_value(message: &[u8]) -> Static {
 
 /// Converts an attribute value to TraceQL: lists of scalars stay lists, other nested values become JSON text,
 /// and bytes become hex text.
-pub(crate) fn plain_value(value: &Value) -> Static {
+pub fn plain_value(value: &Value) -> Static {
     match value {
         Value::Empty => Static::Nil,
         Value::String(text) => Static::str(text),

@@ -64,7 +64,7 @@ pub(crate) struct Run<'p, 'c> {
 /// The marks of a split trace's parts are combined; [`crate::SearchPlan::may_join`] tells whether the joined trace may
 /// match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Marks(pub(crate) u64);
+pub struct Marks(pub u64);
 
 impl Marks {
     /// The number of filters with a bit of their own; the rest share the last bit.

@@ -42,7 +42,7 @@ impl Cell {
 
 /// A compiled expression.
 #[derive(Clone, Debug)]
-pub(crate) struct Program {
+pub struct Program {
     pub(crate) expr: Expr,
     /// The fields that the program reads; [`Node::Field`] indexes into it.
     pub(crate) fields: FieldSet,

@@ -3,7 +3,7 @@
 //! An attribute holds at most [`crate::limits::COMPARE_VALUES_MAX`] values. Beyond that, each chunk and each merge keeps the most
 //! frequent values of each side, so a count may lack the chunks in which its value was rare. Totals are always exact.
 
-mod value_counts;
+pub mod value_counts;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

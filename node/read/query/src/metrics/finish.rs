@@ -498,14 +498,15 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
 const POINT_BYTES: usize = 24;
 
 /// Collects series one by one, within the budget.
-struct SeriesCollector<'a> {
+#[derive(Debug)]
+pub struct SeriesCollector<'a> {
     collected: Vec<DenseSeries>,
     points: usize,
     budget: &'a Budget,
 }
 
 impl<'a> SeriesCollector<'a> {
-    fn new(points: usize, budget: &'a Budget) -> Self {
+    pub fn new(points: usize, budget: &'a Budget) -> Self {
         Self {
             collected: Vec::new(),
             points,
@@ -513,7 +514,7 @@ impl<'a> SeriesCollector<'a> {
         }
     }
 
-    fn push(&mut self, labels: Vec<(String, Static)>, values: Vec<f64>, exemplars: Vec<Exemplar>) -> Result<()> {
+    pub fn push(&mut self, labels: Vec<(String, Static)>, values: Vec<f64>, exemplars: Vec<Exemplar>) -> Result<()> {
         self.budget.check()?;
         self.budget
             .hold(self.points * POINT_BYTES + named_values_bytes(&labels))?;
@@ -632,30 +633,4 @@ fn compare_lines(
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::budget::Limits;
-
-    #[test]
-    fn the_number_of_samples_is_limited() {
-        const SAMPLES_MAX: usize = 120;
-        let budget = Budget::new(Limits {
-            samples_max: SAMPLES_MAX as u64,
-            ..Limits::default()
-        });
-        let lines = |count: usize, points: usize| {
-            let mut lines = SeriesCollector::new(points, &budget);
-            (0..count).try_for_each(|_| lines.push(Vec::new(), Vec::new(), Vec::new()))
-        };
-        let points = 10;
-        let most = SAMPLES_MAX / points;
-        assert!(lines(most - 1, points).is_ok() && lines(most, points).is_ok());
-        let refused = lines(most + 1, points).unwrap_err();
-        assert_eq!(refused.to_string(), "query exceeds query_samples_max: 120 samples");
-        assert!(lines(1, SAMPLES_MAX - 1).is_ok() && lines(1, SAMPLES_MAX).is_ok());
-        assert!(lines(1, SAMPLES_MAX + 1).is_err());
-    }
 }

@@ -93,7 +93,7 @@ pub struct Log2Bucket {
 
 impl Log2Bucket {
     /// The bucket of a value; `None` unless it is a finite, non-negative number.
-    pub(crate) fn of(value: &Static) -> Option<Log2Bucket> {
+    pub fn of(value: &Static) -> Option<Log2Bucket> {
         let number = value.as_f64().filter(|v| *v >= 0.0 && v.is_finite())?;
         let is_duration = matches!(value, Static::Duration(_));
         if number == 0.0 {

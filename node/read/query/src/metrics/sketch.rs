@@ -5,20 +5,20 @@
 
 use bytes::Bytes;
 use model::cells::Durations;
-pub(crate) use model::log_buckets::NanosCodes;
+pub use model::log_buckets::NanosCodes;
 use model::log_buckets::representative;
 pub use model::log_buckets::{RELATIVE_ERROR, SMALLEST, code};
 use model::weight::ONE;
 
 #[derive(Clone, Debug, Default)]
 pub struct Sketch {
-    form: Form,
+    pub form: Form,
     /// The total count.
     count: u64,
 }
 
 #[derive(Clone, Debug)]
-enum Form {
+pub enum Form {
     /// The code of each value, in any order. Most cells of a query with thousands of series have only a few values.
     Values(Vec<u16>),
     /// The packed histogram of a summary's cell. Most cells of a long range are never added to.
@@ -34,12 +34,12 @@ impl Default for Form {
 }
 
 /// The most values that are kept one by one. A table of their counts would take twice the memory.
-pub(super) const VALUES_MAX: usize = 512;
+pub const VALUES_MAX: usize = 512;
 
 /// Fixed-point counts (see [`ONE`]) by [`code`]. A few are kept in a sorted list. A long list becomes a dense table
 /// from its first code to its last, so that adding needs no search.
 #[derive(Clone, Debug)]
-enum Counts {
+pub enum Counts {
     /// Ascending.
     Few(Vec<(i32, u64)>),
     /// The counts of the codes from `first` on. The first and the last are not zero.
@@ -199,7 +199,7 @@ impl PartialEq for Sketch {
 
 impl Sketch {
     /// Builds a sketch from the count of zeros and ascending counts by code, all in fixed point (see [`ONE`]).
-    pub(crate) fn of_codes(zeros: u64, counts: Vec<(i32, u64)>) -> Sketch {
+    pub fn of_codes(zeros: u64, counts: Vec<(i32, u64)>) -> Sketch {
         Sketch {
             count: zeros + counts.iter().map(|(_, count)| count).sum::<u64>(),
             form: Form::Counted(zeros, Counts::Few(counts)),
@@ -356,82 +356,5 @@ impl Sketch {
                 Form::Counted(_, Counts::Few(few)) => few.len() * 16,
                 Form::Counted(_, Counts::Many { counts, .. }) => counts.len() * 8,
             }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn a_percentile_is_the_value_of_the_nearest_rank() {
-        // 0.07 * 100 is a little more than 7 in floating point.
-        for (count, q, rank) in [
-            (12, 0.95, 12),
-            (20, 0.95, 19),
-            (100, 0.07, 7),
-            (4, 0.5, 2),
-            (4, 0.0, 1),
-            (4, 1.0, 4),
-        ] {
-            let mut sketch = Sketch::default();
-            (1..=count).for_each(|n| sketch.add(2_f64.powi(n)));
-            assert_eq!(
-                sketch.quantile(q).unwrap().log2().round(),
-                f64::from(rank),
-                "{q} of {count}"
-            );
-        }
-    }
-
-    #[test]
-    fn an_outlier_does_not_create_a_large_table() {
-        let mut sketch = Sketch::default();
-        let near = Sketch::of_codes(0, (100..120).map(|code| (code, 100 * ONE)).collect());
-        sketch.merge(&near);
-        sketch.merge(&near);
-        assert!(matches!(sketch.form, Form::Counted(_, Counts::Many { .. })));
-        let far = Sketch::of_codes(0, vec![(3_000, ONE)]);
-        sketch.merge(&far);
-        sketch.merge(&near);
-        assert!(sketch.held_bytes() < 500, "{}", sketch.held_bytes());
-        assert_eq!(sketch.codes().last(), Some((3_000, ONE)));
-    }
-
-    proptest! {
-        #[test]
-        fn merging_equals_adding_for_every_representation(
-            parts in proptest::collection::vec(proptest::collection::vec((prop_oneof![9 => -40..40i32, 1 => 5000..5010i32], 1..5u64), 0..60), 1..6),
-        ) {
-            let (mut merged, mut added) = (Sketch::default(), Sketch::default());
-            for part in parts {
-                let mut sketch = Sketch::default();
-                for (code, count) in part {
-                    sketch.add_code(code, count);
-                    added.add_code(code, count);
-                }
-                merged.merge(&sketch);
-                prop_assert_eq!(&merged, &added);
-            }
-        }
-
-        #[test]
-        fn quantiles_are_within_the_relative_error(
-            mut values in proptest::collection::vec(prop_oneof![-1e9..1e9f64, 1e-9..1e-3f64, Just(0.0)], 1..200),
-            q in 0.0..=1.0f64,
-            cut in any::<prop::sample::Index>(),
-        ) {
-            let at = cut.index(values.len());
-            let (mut one, mut two) = (Sketch::default(), Sketch::default());
-            values[..at].iter().for_each(|v| one.add(*v));
-            values[at..].iter().for_each(|v| two.add(*v));
-            one.merge(&two);
-            values.sort_by(f64::total_cmp);
-            let exact = values[((q * values.len() as f64).ceil() as usize).max(1) - 1];
-            let answer = one.quantile(q).unwrap();
-            prop_assert!((answer - exact).abs() <= exact.abs() * RELATIVE_ERROR * 1.000_001, "{answer} for {exact}");
-        }
     }
 }

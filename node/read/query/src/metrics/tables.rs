@@ -33,11 +33,11 @@ impl Hasher for IntHasher {
 }
 
 /// Weights by slot and bucket.
-#[derive(Default)]
-pub(super) struct Codes(HashMap<u64, u64, BuildHasherDefault<IntHasher>>);
+#[derive(Debug, Default)]
+pub struct Codes(HashMap<u64, u64, BuildHasherDefault<IntHasher>>);
 
 impl Codes {
-    pub(super) fn add(&mut self, slot: u32, code: i32, weight: u64) {
+    pub fn add(&mut self, slot: u32, code: i32, weight: u64) {
         let key = u64::from(slot) << 32 | u64::from(code.cast_unsigned() ^ 1 << 31);
         *self.0.entry(key).or_default() += weight;
     }
@@ -47,7 +47,7 @@ impl Codes {
     }
 
     /// Slot, bucket, weight; ascending.
-    pub(super) fn all(&self) -> impl Iterator<Item = (u32, i32, u64)> {
+    pub fn all(&self) -> impl Iterator<Item = (u32, i32, u64)> {
         let mut all: Vec<(u64, u64)> = self.0.iter().map(|(key, weight)| (*key, *weight)).collect();
         all.sort_unstable();
         let of = |(key, weight): (u64, u64)| ((key >> 32) as u32, (key as u32 ^ 1 << 31).cast_signed(), weight);
@@ -57,14 +57,14 @@ impl Codes {
 
 /// The bucket and the slot of each duration. A table of all slots and buckets would not fit the processor's caches, so they are
 /// sorted by slot at the end.
-#[derive(Default)]
-pub(super) struct DurationCodes {
+#[derive(Debug, Default)]
+pub struct DurationCodes {
     codes: Vec<u16>,
     slots: Vec<u32>,
 }
 
 impl DurationCodes {
-    pub(super) fn add(&mut self, batch: &Batch, durations: &[i64]) {
+    pub fn add(&mut self, batch: &Batch, durations: &[i64]) {
         let codes = NanosCodes::get();
         self.slots.extend_from_slice(&batch.slots);
         // The code of the longest duration is about 51,000.
@@ -76,7 +76,7 @@ impl DurationCodes {
     }
 
     /// A counting sort. All slots are below `count`. `None` if there are no durations.
-    pub(super) fn by_slot(self, count: usize) -> Option<Sketches> {
+    pub fn by_slot(self, count: usize) -> Option<Sketches> {
         self.slots.first()?;
         // First the lengths, then the starts, and finally the ends.
         let mut ends = vec![0_u32; count];
@@ -94,7 +94,8 @@ impl DurationCodes {
 }
 
 /// Builds the sketch of each slot on demand.
-pub(super) struct Sketches {
+#[derive(Debug)]
+pub struct Sketches {
     codes: Vec<u16>,
     /// By slot, where its codes end.
     ends: Vec<u32>,
@@ -102,7 +103,7 @@ pub(super) struct Sketches {
 
 impl Sketches {
     /// `None` if the slot has no durations.
-    pub(super) fn of(&self, slot: usize) -> Option<Sketch> {
+    pub fn of(&self, slot: usize) -> Option<Sketch> {
         let start = slot.checked_sub(1).map_or(0, |before| self.ends[before]);
         let own = &self.codes[start as usize..self.ends[slot] as usize];
         if own.len() <= VALUES_MAX {
@@ -122,8 +123,8 @@ impl Sketches {
 }
 
 /// Weights of durations by slot and power of two.
-#[derive(Default)]
-pub(super) struct Log2Counts {
+#[derive(Debug, Default)]
+pub struct Log2Counts {
     /// By slot, then zeros, then by exponent.
     table: Vec<u64>,
 }
@@ -131,12 +132,12 @@ pub(super) struct Log2Counts {
 /// Zeros, and the exponents 0 to 63.
 const OCTAVES: usize = 65;
 /// The maximum number of slots in the table: 2 MiB.
-const OCTAVE_SLOTS_MAX: usize = 4096;
+pub const OCTAVE_SLOTS_MAX: usize = 4096;
 
 impl Log2Counts {
     /// Returns false if the slot is beyond the table's capacity.
     #[inline]
-    pub(super) fn add(&mut self, slot: u32, nanos: i64, weight: u64) -> bool {
+    pub fn add(&mut self, slot: u32, nanos: i64, weight: u64) -> bool {
         let bits = (nanos as f64).to_bits();
         // Rounded up to the next power of two, as a double.
         let exponent = (bits >> 52) as usize + usize::from(bits << 12 != 0);
@@ -159,7 +160,7 @@ impl Log2Counts {
         self.table.len() * 8
     }
 
-    pub(super) fn of_slot(&self, slot: usize) -> impl Iterator<Item = (Log2Bucket, u64)> {
+    pub fn of_slot(&self, slot: usize) -> impl Iterator<Item = (Log2Bucket, u64)> {
         let weights = self.table.get(slot * OCTAVES..(slot + 1) * OCTAVES);
         let weights = weights.unwrap_or_default().iter().enumerate();
         weights.filter(|(_, weight)| **weight > 0).map(|(octave, weight)| {
@@ -169,58 +170,5 @@ impl Log2Counts {
             };
             (power, *weight)
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::value::Static;
-
-    #[test]
-    fn log2_counts_agree_with_log2_bucket() {
-        let mut all = vec![0, 1, 2, 3, i64::MAX, i64::MAX - 1];
-        for bit in 1..63 {
-            all.extend([(1 << bit) - 1, 1 << bit, (1 << bit) + 1]);
-        }
-        for nanos in all {
-            let mut log2_counts = Log2Counts::default();
-            assert!(log2_counts.add(3, nanos, 7));
-            let found: Vec<(Log2Bucket, u64)> = log2_counts.of_slot(3).collect();
-            assert_eq!(
-                found,
-                [(Log2Bucket::of(&Static::Duration(nanos)).unwrap(), 7)],
-                "{nanos}"
-            );
-        }
-        assert!(!Log2Counts::default().add(OCTAVE_SLOTS_MAX as u32, 1, 1));
-    }
-
-    #[test]
-    fn duration_codes_agree_with_a_map() {
-        let check = |durations: &[i64], count: usize| {
-            let slot = |row: usize| row * row % 11 % count;
-            let codes = NanosCodes::get();
-            let (mut map, mut duration_codes) = (Codes::default(), DurationCodes::default());
-            for (row, nanos) in durations.iter().enumerate() {
-                map.add(slot(row) as u32, codes.of(*nanos), ONE);
-                let batch = Batch {
-                    rows: vec![row as u32],
-                    slots: vec![slot(row) as u32],
-                };
-                duration_codes.add(&batch, &[*nanos]);
-            }
-            let mut expected: Vec<Option<Sketch>> = vec![None; count];
-            for (slot, code, weight) in map.all() {
-                expected[slot as usize].get_or_insert_default().add_code(code, weight);
-            }
-            let sketches = duration_codes.by_slot(count).unwrap();
-            assert_eq!((0..count).map(|slot| sketches.of(slot)).collect::<Vec<_>>(), expected);
-        };
-        let durations = [5, 0, 7_000_000, 7_000_001, i64::MAX, 1, 5, -3, 900_000, 5, 0, 12];
-        for times in [1, VALUES_MAX] {
-            check(&durations.repeat(times), 7);
-            check(&[0, 0, -1].repeat(times), 1);
-        }
     }
 }

@@ -23,10 +23,10 @@ use crate::error::Result;
 use crate::value::Static;
 
 /// Rows and their slots, as parallel arrays.
-#[derive(Default)]
-pub(super) struct Batch {
-    pub(super) rows: Vec<u32>,
-    pub(super) slots: Vec<u32>,
+#[derive(Debug, Default)]
+pub struct Batch {
+    pub rows: Vec<u32>,
+    pub slots: Vec<u32>,
 }
 
 /// The range of the durations at a slot.

@@ -16,16 +16,16 @@ use crate::value::Static;
 
 /// Query-time sampling: the fraction of the spans that is measured.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Sampling {
+pub struct Sampling {
     /// Hashes below it are measured.
-    threshold: u64,
-    of: Sampled,
+    pub threshold: u64,
+    pub of: Sampled,
     /// The multiplier for counts.
-    pub(crate) scale: f64,
+    pub scale: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sampled {
+pub enum Sampled {
     /// Each span by its start.
     Spans,
     /// Each trace by its id.
@@ -35,7 +35,7 @@ enum Sampled {
 impl Sampling {
     /// The sampling that the hints `sample`, `span_sample` and `trace_sample` request. `sample=true` leaves the rate to
     /// the caller: see [`super::MetricsPlan::may_estimate`]. A plan that needs whole traces samples traces instead of spans.
-    pub(crate) fn of(hints: &[Hint], needs_whole_trace: bool) -> Option<Sampling> {
+    pub fn of(hints: &[Hint], needs_whole_trace: bool) -> Option<Sampling> {
         let rate = |hint: &Hint| match hint.value {
             Static::Float(rate) if rate > 0.0 && rate < 1.0 => Some(rate),
             _ => None,
@@ -73,7 +73,7 @@ impl Sampling {
 }
 
 /// The finaliser of splitmix64: decorrelates adjacent inputs.
-pub(crate) fn mix(mut x: u64) -> u64 {
+pub fn mix(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     x ^ (x >> 31)
@@ -135,35 +135,5 @@ fn text_at<'v>(values: &Values<'v>, at: usize) -> &'v [u8] {
             dict: DictView::Bytes { offsets, bytes },
         } => ids.get(at).map_or(&[], |id| slice_at(offsets, bytes, *id as usize)),
         _ => &[],
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sampling_keeps_the_requested_fraction() {
-        let hint = |key: &str, value| Hint {
-            key: key.to_owned(),
-            value,
-        };
-        let sampling = Sampling::of(&[hint("sample", Static::Float(0.25))], false).unwrap();
-        let kept = (0..100_000u64).filter(|i| mix(i * 1000) < sampling.threshold).count();
-        assert!((24_000..26_000).contains(&kept), "{kept}");
-        assert_eq!((sampling.of, sampling.scale), (Sampled::Spans, 4.0));
-        let of = |key, value, whole| Sampling::of(&[hint(key, value)], whole).map(|sampling| sampling.of);
-        assert_eq!(of("sample", Static::Float(0.5), true), Some(Sampled::Traces));
-        assert_eq!(of("trace_sample", Static::Float(0.5), false), Some(Sampled::Traces));
-        assert_eq!(of("span_sample", Static::Float(0.5), false), Some(Sampled::Spans));
-        for value in [
-            Static::Bool(true),
-            Static::Float(1.0),
-            Static::Float(0.0),
-            Static::Int(1),
-            Static::Float(-0.5),
-        ] {
-            assert_eq!(of("sample", value, false), None);
-        }
     }
 }

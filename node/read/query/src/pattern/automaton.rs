@@ -28,8 +28,8 @@ const DFA_BYTES_PER_BYTE: usize = 256;
 
 /// Matches whole texts. A clone shares the program, but has scratch memory of its own.
 #[derive(Debug)]
-pub(super) struct Automaton {
-    engines: meta::Regex,
+pub struct Automaton {
+    pub engines: meta::Regex,
     syntax: Arc<Hir>,
     pattern_bytes: usize,
     steps_per_byte: usize,
@@ -49,7 +49,7 @@ impl Clone for Automaton {
 }
 
 impl Automaton {
-    pub(super) fn new(pattern: &str) -> Result<Self> {
+    pub fn new(pattern: &str) -> Result<Self> {
         let refused = |reason: String| {
             Error::invalid(format!(
                 "invalid regular expression ({reason}): {}",
@@ -109,7 +109,7 @@ impl Automaton {
 
     /// The result is arbitrary after an [`crate::interrupt`].
     #[inline]
-    pub(super) fn is_match(&self, text: &str) -> bool {
+    pub fn is_match(&self, text: &str) -> bool {
         let steps = text.len().saturating_mul(self.steps_per_byte);
         if steps > STEPS_PER_CHECK
             && let Some(is_match) = self.match_stepwise(text)
@@ -120,7 +120,7 @@ impl Automaton {
     }
 
     /// `None` if a DFA cannot decide, as for `\B` beside a letter beyond ASCII.
-    fn match_stepwise(&self, text: &str) -> Option<bool> {
+    pub fn match_stepwise(&self, text: &str) -> Option<bool> {
         let build = || Stepwise::new(&self.syntax, dfa_bytes(self.pattern_bytes)).map(Box::new);
         let Stepwise { dfa, caches } = &**self.stepwise.get_or_init(build).as_ref()?;
         let mut cache = caches.get();
@@ -211,59 +211,4 @@ fn syntax_fault(pattern: &Pattern, error: &regex_syntax::Error) -> String {
         error => return error.to_string().replace('\n', " "),
     };
     format!("{reason} at character {}", pattern.char_position(span.start.offset))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::budget::Budget;
-    use crate::interrupt::interruptible;
-
-    proptest! {
-        #[test]
-        fn the_stepwise_match_agrees_with_the_library(
-            pattern in r"(\(\?i\))?([abé.|]|\\b|\\d|\[\^a\]|\(a\|b\)|[ab.][*+?]|\.\{1,3\}){0,6}",
-            texts in prop::collection::vec("[aAbé1 \n]{0,5}", 20),
-        ) {
-            let automaton = Automaton::new(&pattern).unwrap();
-            let anchored = format!(r"(?s)\A(?:{})\z", Pattern::new(&pattern).text());
-            let library = regex::Regex::new(&anchored).unwrap();
-            for text in texts {
-                prop_assert_eq!(automaton.is_match(&text), library.is_match(&text));
-                prop_assert_eq!(automaton.match_stepwise(&text), Some(library.is_match(&text)), "{:?}", text);
-            }
-        }
-    }
-
-    #[test]
-    fn a_cancelled_query_stops_inside_a_long_text() {
-        let automaton = Automaton::new(".*a.{500}").unwrap();
-        let budget = Budget::default();
-        let checks = Arc::new(AtomicUsize::new(0));
-        let counter = Arc::clone(&checks);
-        let cancelling = budget.clone();
-        let cancels_at_third_check = budget.pausing(Arc::new(move || {
-            if counter.fetch_add(1, Ordering::Relaxed) == 2 {
-                cancelling.cancel();
-            }
-        }));
-        let text = "a".repeat(1 << 20);
-        let mut is_match = true;
-        let outcome = interruptible(&cancels_at_third_check, || {
-            is_match = automaton.is_match(&text);
-            Ok(())
-        });
-        assert!(matches!(outcome, Err(Error::Cancelled)) && !is_match);
-        assert!(automaton.is_match(&text), "nothing is interrupted afterwards");
-    }
-
-    #[test]
-    fn groups_take_no_slots() {
-        let automaton = Automaton::new(&"(a?)".repeat(2000)).unwrap();
-        assert_eq!(automaton.engines.group_info().slot_len(), 2);
-    }
 }

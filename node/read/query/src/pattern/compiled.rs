@@ -17,7 +17,7 @@ const CACHE_BYTES_MAX: usize = limits::REGEXES_BYTES_MAX;
 
 /// A set of values, a regular expression, or the union of both. It matches whole texts.
 #[derive(Clone, Debug)]
-pub(crate) struct Regex {
+pub struct Regex {
     values: Option<Arc<ValueSet>>,
     automaton: Option<Automaton>,
     /// A list as it was written, or else the translated expression with its anchors.
@@ -32,7 +32,7 @@ struct Cached {
 
 /// Compiles a pattern with TraceQL's semantics ([`Pattern`]). A request is checked and planned several times, so the patterns of
 /// the last query are kept.
-pub(crate) fn compile_regex(pattern: &str) -> Result<Regex> {
+pub fn compile_regex(pattern: &str) -> Result<Regex> {
     static CACHE: Mutex<VecDeque<Cached>> = Mutex::new(VecDeque::new());
     let cache = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     // A clone shares the program, but has scratch memory of its own.
@@ -109,7 +109,7 @@ impl Regex {
     }
 
     /// The result is arbitrary after an [`interrupt`].
-    pub(crate) fn is_match(&self, text: &str) -> bool {
+    pub fn is_match(&self, text: &str) -> bool {
         // With dots in the values, a look-up may visit all of them.
         let is_listed = |values: &Arc<ValueSet>| interrupt::may_spend(self.text.len()) && values.contains(text);
         self.automaton

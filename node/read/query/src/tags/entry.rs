@@ -14,7 +14,7 @@ pub(super) const TEXT_BYTES_MAX: usize = (1 << 24) - 1;
 /// A value whose text is stored elsewhere. From the highest bit on: the index of its type in [`super::KINDS`], eight bytes of
 /// the text, the text's offset, and its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entry(u128);
+pub struct Entry(pub u128);
 
 const KIND: u32 = 120;
 const PREFIX: u32 = 56;
@@ -22,12 +22,12 @@ const AT: u32 = 24;
 
 impl Entry {
     /// None if the text is too long.
-    pub(super) fn new(kind: u8, at: u32, len: usize) -> Option<Entry> {
+    pub fn new(kind: u8, at: u32, len: usize) -> Option<Entry> {
         let parts = u128::from(kind) << KIND | u128::from(at) << AT | len as u128;
         (len <= TEXT_BYTES_MAX).then_some(Entry(parts))
     }
 
-    pub(super) fn kind(self) -> u8 {
+    pub fn kind(self) -> u8 {
         (self.0 >> KIND) as u8
     }
 
@@ -36,7 +36,7 @@ impl Entry {
     }
 
     #[inline]
-    pub(super) fn text(self, texts: &[u8]) -> &[u8] {
+    pub fn text(self, texts: &[u8]) -> &[u8] {
         let start = (self.0 >> AT) as u32 as usize;
         texts.get(start..start + self.len()).unwrap_or_default()
     }
@@ -63,7 +63,7 @@ impl Entry {
 }
 
 /// Sorts and deduplicates entries.
-pub(super) fn sort(entries: &mut Vec<Entry>, texts: &[u8]) {
+pub fn sort(entries: &mut Vec<Entry>, texts: &[u8]) {
     sort_all(entries, texts, DEPTH);
     entries.dedup_by(|a, b| a.kind() == b.kind() && a.text(texts) == b.text(texts));
 }
@@ -99,30 +99,4 @@ pub(super) fn common<'a>(mut values: impl Iterator<Item = (u8, &'a [u8])>) -> us
         }
     }
     common.len()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn sorting_orders_and_deduplicates(
-            values in proptest::collection::vec((4..6u8, "(https://)?(a\\.example/){0,2}[ab\0]{0,9}"), 0..200),
-        ) {
-            let (mut texts, mut entries) = (Vec::new(), Vec::new());
-            for (kind, text) in &values {
-                entries.push(Entry::new(*kind, texts.len() as u32, text.len()).unwrap());
-                texts.extend_from_slice(text.as_bytes());
-            }
-            sort(&mut entries, &texts);
-            let got = entries.iter().map(|entry| (entry.kind(), entry.text(&texts)));
-            let expected: BTreeSet<(u8, &[u8])> = values.iter().map(|(kind, text)| (*kind, text.as_bytes())).collect();
-            prop_assert!(got.eq(expected));
-        }
-    }
 }

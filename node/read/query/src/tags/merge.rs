@@ -9,6 +9,7 @@ use super::entry::{Entry, common};
 const EXHAUSTED: u128 = u128::MAX;
 
 /// Sorted entries and the buffer of their texts.
+#[derive(Debug)]
 struct List<'a> {
     entries: &'a [Entry],
     texts: &'a [u8],
@@ -28,7 +29,8 @@ impl<'a> List<'a> {
 }
 
 /// All entries of several lists with their texts, ascending. Duplicates are not removed.
-pub(super) struct Merge<'a> {
+#[derive(Debug)]
+pub struct Merge<'a> {
     lists: Vec<List<'a>>,
     /// The sort key of each list's first entry.
     keys: Vec<u128>,
@@ -39,7 +41,7 @@ pub(super) struct Merge<'a> {
 }
 
 impl<'a> Merge<'a> {
-    pub(super) fn new(lists: impl Iterator<Item = (&'a [Entry], &'a [u8])>) -> Merge<'a> {
+    pub fn new(lists: impl Iterator<Item = (&'a [Entry], &'a [u8])>) -> Merge<'a> {
         let lists = lists.map(|(entries, texts)| List { entries, texts });
         let lists: Vec<List<'a>> = lists.filter(|list| !list.entries.is_empty()).collect();
         let count = lists.len();
@@ -114,40 +116,5 @@ impl<'a> Iterator for Merge<'a> {
         }
         self.losers[0] = winner;
         Some(taken)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::super::STRING;
-    use super::*;
-
-    /// The entries of sorted texts, and their text buffer.
-    fn list(texts: &[String]) -> (Vec<Entry>, Vec<u8>) {
-        let mut all = Vec::new();
-        let mut entry = |text: &String| {
-            let at = all.len() as u32;
-            all.extend_from_slice(text.as_bytes());
-            Entry::new(STRING, at, text.len()).unwrap()
-        };
-        let entries = texts.iter().map(&mut entry).collect();
-        (entries, all)
-    }
-
-    proptest! {
-        #[test]
-        fn merging_yields_all_entries_in_order(
-            mut lists in proptest::collection::vec(proptest::collection::vec("(prefixed-)?[ab\0]{0,3}", 0..9), 0..9),
-        ) {
-            lists.iter_mut().for_each(|list| list.sort());
-            let made: Vec<_> = lists.iter().map(|texts| list(texts)).collect();
-            let merge = Merge::new(made.iter().map(|(entries, texts)| (entries.as_slice(), texts.as_slice())));
-            let got: Vec<&[u8]> = merge.map(|(_, text)| text).collect();
-            let mut expected: Vec<&[u8]> = lists.iter().flatten().map(|text| text.as_bytes()).collect();
-            expected.sort_unstable();
-            prop_assert_eq!(got, expected);
-        }
     }
 }

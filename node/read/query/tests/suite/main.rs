@@ -23,3 +23,4 @@ mod span_text;
 mod spans;
 mod suggestions;
 mod tempo_rows;
+mod unit;

@@ -16,7 +16,7 @@ pub(crate) type NameList = Arc<[Arc<str>]>;
 const NAME_BYTES: usize = 48;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct NameListKey {
+pub struct NameListKey {
     tenant: TenantId,
     hash: u128,
 }
@@ -36,7 +36,7 @@ impl Key for NameListKey {
 }
 
 /// Caches a tenant's list, or returns the equal list that is cached already.
-pub(crate) fn keep(caches: &Caches, tenant: &TenantId, names: Vec<Arc<str>>) -> (NameListKey, NameList) {
+pub fn keep(caches: &Caches, tenant: &TenantId, names: Vec<Arc<str>>) -> (NameListKey, NameList) {
     let mut hasher = XxHash3_128::new();
     for name in &names {
         hasher.write(&name.len().to_le_bytes());
@@ -52,21 +52,4 @@ pub(crate) fn keep(caches: &Caches, tenant: &TenantId, names: Vec<Arc<str>>) -> 
         list
     });
     (key, list)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_equal_lists_of_one_tenant_are_shared() {
-        let caches = Caches::with_pools_of(1 << 20);
-        let list = |tenant: &str, names: [&str; 2]| {
-            keep(&caches, &TenantId::new(tenant).unwrap(), names.map(Arc::from).into()).1
-        };
-        let first = list("a", ["x", "yz"]);
-        assert!(Arc::ptr_eq(&first, &list("a", ["x", "yz"])));
-        assert!(!Arc::ptr_eq(&first, &list("a", ["xy", "z"])));
-        assert!(!Arc::ptr_eq(&first, &list("b", ["x", "yz"])));
-    }
 }

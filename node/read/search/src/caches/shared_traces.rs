@@ -27,15 +27,15 @@ impl FilteredBlock {
 
 /// Identifies a part of a shard's tail. A part's list of traces only grows at its end while its key stays the same.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct PartKey {
+pub struct PartKey {
     /// The generation whose log holds the part.
-    pub(crate) group: GroupKey,
+    pub group: GroupKey,
     /// The part begins after this log entry.
-    pub(crate) from: LogIndex,
+    pub from: LogIndex,
     /// The last entry of a spooled block, whose traces are sorted by id. `None` for live spans, whose traces are in
     /// arrival order.
-    pub(crate) to: Option<LogIndex>,
-    pub(crate) tenant: TenantId,
+    pub to: Option<LogIndex>,
+    pub tenant: TenantId,
 }
 
 /// Two blocks, the smaller id first.
@@ -47,16 +47,16 @@ pub(crate) fn pair(one: &BlockRecord, other: &BlockRecord) -> Pair {
 
 /// The result of probing a block's filter with the first traces of a tail part.
 #[derive(Debug, Clone, Default)]
-struct Probed {
+pub struct Probed {
     traces: usize,
     /// The positions of those that the block may hold.
     found: Arc<[usize]>,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct ProbedKey {
-    part: PartKey,
-    block: BlockId,
+pub struct ProbedKey {
+    pub part: PartKey,
+    pub block: BlockId,
 }
 
 impl Key for ProbedKey {
@@ -75,7 +75,7 @@ impl Key for ProbedKey {
 
 /// The traces that two blocks may share.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct SharedKey(Pair);
+pub struct SharedKey(pub Pair);
 
 impl Key for SharedKey {
     type Value = Arc<[TraceId]>;
@@ -92,7 +92,7 @@ impl Key for SharedKey {
 
 /// The traces with a span in both of two blocks. Usually there are none.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(crate) struct CopiesKey(pub(crate) Pair);
+pub struct CopiesKey(pub Pair);
 
 impl Key for CopiesKey {
     type Value = Arc<[TraceId]>;
@@ -109,7 +109,7 @@ impl Key for CopiesKey {
 
 /// The union of some blocks' lists of split traces, by a hash of their ids.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct UnionKey(u128);
+pub struct UnionKey(pub u128);
 
 impl Key for UnionKey {
     type Value = Arc<HashSet<TraceId>>;
@@ -200,35 +200,4 @@ pub(crate) fn of_pair(caches: &Caches, one: &FilteredBlock, other: &FilteredBloc
     let shared: Arc<[TraceId]> = shared.into();
     caches.insert(key, Arc::clone(&shared));
     Some(shared)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn entries_of_merged_blocks_are_evicted() {
-        let caches = Caches::with_pools_of(1 << 20);
-        let part = PartKey {
-            group: GroupKey {
-                shard: model::ShardId(1),
-                generation: model::Generation(1),
-            },
-            from: LogIndex(0),
-            to: None,
-            tenant: TenantId::single(),
-        };
-        let mut catalog = catalog::Catalog::new();
-        catalog.open_group(part.group);
-        let merged = (BlockId(1), BlockId(2));
-        caches.insert(SharedKey(merged), Arc::default());
-        caches.insert(CopiesKey(merged), Arc::default());
-        caches.insert(UnionKey(1), Arc::default());
-        caches.insert(ProbedKey { part, block: merged.0 }, Probed::default());
-        caches.keep_only(&Stored {
-            view: catalog.view(),
-            objects: &Default::default(),
-        });
-        assert_eq!(caches.usage(Kind::SharedTraces).bytes, 0);
-    }
 }

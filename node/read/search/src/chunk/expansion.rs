@@ -28,7 +28,7 @@ const PASSES_MAX: usize = 8;
 
 /// The expanded columns of one table, and their charge.
 #[derive(Debug)]
-pub(crate) struct Expansion<'a> {
+pub struct Expansion<'a> {
     /// The ascending rows that are expanded; `None` for all.
     only: Option<&'a [u32]>,
     held: Reservation,
@@ -39,7 +39,7 @@ pub(crate) struct Expansion<'a> {
 }
 
 impl<'a> Expansion<'a> {
-    pub(crate) fn new(budget: &Budget) -> Self {
+    pub fn new(budget: &Budget) -> Self {
         Self {
             only: None,
             held: Reservation::new(budget),

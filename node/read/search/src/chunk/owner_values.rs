@@ -9,7 +9,7 @@ use model::column::{Column, Dict, OwnedValues};
 use model::proto::Malformed;
 
 #[derive(Debug)]
-pub(super) struct OwnerValues {
+pub struct OwnerValues {
     /// By owner: an index into `distinct`. Empty if no owner has the attribute.
     codes: Vec<u32>,
     distinct: Arc<Dict>,
@@ -60,7 +60,7 @@ impl OwnerValues {
     }
 
     /// Takes a value for each owner, and does not look for equal ones.
-    pub(super) fn of_each(mut values: Vec<Option<Value>>) -> Self {
+    pub fn of_each(mut values: Vec<Option<Value>>) -> Self {
         if values.iter().all(Option::is_none) {
             values = Vec::new();
         }
@@ -68,7 +68,7 @@ impl OwnerValues {
     }
 
     /// Decodes these distinct keys in one pass. The attributes are field `number` of each owner; of equal keys the first counts.
-    pub(super) fn decode<'a>(
+    pub fn decode<'a>(
         owners: impl ExactSizeIterator<Item = &'a [u8]>,
         number: u32,
         keys: &[&str],
@@ -94,23 +94,23 @@ impl OwnerValues {
         builders.into_iter().map(|builder| builder.finish(count)).collect()
     }
 
-    pub(super) fn is_absent(&self) -> bool {
+    pub fn is_absent(&self) -> bool {
         self.codes.is_empty()
     }
 
     /// By owner: an index into [`Self::distinct`].
-    pub(super) fn codes(&self) -> &[u32] {
+    pub fn codes(&self) -> &[u32] {
         &self.codes
     }
 
-    pub(super) fn distinct(&self) -> &[Option<Value>] {
+    pub fn distinct(&self) -> &[Option<Value>] {
         match &*self.distinct {
             Dict::Values(values) => values,
             Dict::Bytes { .. } => unreachable!("the attributes of owners are decoded to values"),
         }
     }
 
-    pub(super) fn get(&self, owner: u32) -> Option<&Value> {
+    pub fn get(&self, owner: u32) -> Option<&Value> {
         self.distinct()[*self.codes.get(owner as usize)? as usize].as_ref()
     }
 
@@ -126,7 +126,7 @@ impl OwnerValues {
     }
 
     /// The owners with this text, so that a hundred row groups need not each compare all pods. `None` if a value is not a string.
-    pub(super) fn owners_with(&self, text: &str) -> Option<&[u32]> {
+    pub fn owners_with(&self, text: &str) -> Option<&[u32]> {
         let text_of = |owner: &u32| match self.get(*owner) {
             Some(Value::String(text)) => Some(text.as_str()),
             _ => None,
@@ -149,60 +149,5 @@ impl OwnerValues {
     /// Includes `by_text`, because a cache weighs its entries only once.
     pub(super) fn heap_bytes(&self) -> usize {
         2 * size_of_val(&*self.codes) + self.distinct.heap_bytes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use model::column::nested::{ResourceField, resource_values};
-    use model::proto::write_bytes;
-
-    use super::*;
-
-    fn field(number: u32, bytes: &[u8]) -> Vec<u8> {
-        let mut out = Vec::new();
-        write_bytes(&mut out, number, bytes);
-        out
-    }
-
-    /// Every third pod, the first and the last among them, lacks `zone`. The others have that key twice.
-    fn pod(number: usize) -> Vec<u8> {
-        let pair = |key: &str, text: &str| {
-            field(
-                1,
-                &[field(1, key.as_bytes()), field(2, &field(1, text.as_bytes()))].concat(),
-            )
-        };
-        let zones = match number % 3 {
-            0 => Vec::new(),
-            zone => [pair("zone", &zone.to_string()), pair("zone", "ignored")].concat(),
-        };
-        model::table::owner_blob(Some(&[zones, pair("pod", &number.to_string())].concat()), b"")
-    }
-
-    #[test]
-    fn every_owner_keeps_its_value_and_equal_values_are_stored_once() {
-        let pods = Vec::from_iter((0..100).map(pod));
-        let blobs = || pods.iter().map(Vec::as_slice);
-        let keys = ["pod", "zone"];
-        let decoded = OwnerValues::decode(blobs(), 1, &keys).unwrap();
-        for (key, values) in keys.map(str::as_bytes).into_iter().zip(&decoded) {
-            let expected = resource_values(blobs(), ResourceField::Attribute { number: 1, key }).unwrap();
-            assert_eq!(
-                Vec::from_iter((0..values.codes().len() as u32).map(|id| values.get(id).cloned())),
-                expected
-            );
-        }
-        assert_eq!(decoded[1].distinct().len(), 3);
-        assert_eq!(
-            decoded[1].owners_with("2").unwrap(),
-            Vec::from_iter((2..100).step_by(3))
-        );
-        assert!(OwnerValues::decode(blobs(), 1, &["other"]).unwrap()[0].is_absent());
-    }
-
-    #[test]
-    fn a_text_rules_out_no_owner_if_some_values_are_no_strings() {
-        assert_eq!(OwnerValues::of_each(vec![Some(Value::Int(7))]).owners_with("7"), None);
     }
 }

@@ -10,7 +10,7 @@
 //! Invariant: only the prefetch, the pruning by metadata and the choice of traces to join see the stored chunk. No result
 //! depends on its foreign rows.
 
-mod selection;
+pub mod selection;
 mod values;
 
 use std::any::Any;
@@ -33,7 +33,7 @@ use super::gather::{ColumnGather, runs_of};
 use super::row_group::FEW_ROWS;
 
 /// Calls `visit` with the rows of `chunk` that `view` shows; `None` if there are none.
-pub(crate) fn with_view<T>(
+pub fn with_view<T>(
     view: &View,
     chunk: &dyn Chunk,
     budget: &Budget,

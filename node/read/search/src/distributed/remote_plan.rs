@@ -15,7 +15,7 @@ use query::{SearchPlan, TraceSelector, impl_codec, impl_enum_codec};
 /// The selectors of one selection, each of which has a bit in a `u64` beside that of the sample.
 const SELECTORS_MAX: usize = 63;
 /// Maximum number of hidden traces that a query lists for other nodes: 64 KiB.
-const LISTED_HIDDEN_MAX: usize = 4096;
+pub const LISTED_HIDDEN_MAX: usize = 4096;
 
 #[derive(Debug, Clone)]
 pub enum RemotePlan {
@@ -148,18 +148,4 @@ impl_enum_codec! {
         11: Survey(survey),
     }
     Hidden { 0: Listed(traces), 1: FoundBy(rules) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn many_hidden_traces_are_named_by_their_rules() {
-        let traces = Vec::from_iter((0..=LISTED_HIDDEN_MAX as u128).map(|id| TraceId(id.to_be_bytes())));
-        let (rules, is_last) = (["{ }".to_owned()], |trace: &TraceId| Some(trace) == traces.last());
-        let listed = Hidden::Listed(traces[LISTED_HIDDEN_MAX..].to_vec());
-        assert_eq!(Hidden::of(&traces[1..], &rules, is_last), listed);
-        assert_eq!(Hidden::of(&traces, &rules, is_last), Hidden::FoundBy(rules.to_vec()));
-    }
 }

@@ -8,9 +8,9 @@
 //! Invariants: unreadable chunks and traces that exceed their cost limit are reported in [`ScanStats::missing`], and
 //! the scan continues. Every other error ends the query, and the other threads stop at their next budget check.
 
-mod remote;
+pub mod remote;
 mod selectivity;
-mod thread_limit;
+pub mod thread_limit;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -22,7 +22,7 @@ pub(crate) fn origin(block: BlockId, index: &BlockIndex, group: usize) -> Option
     origin_among(block, index.fences(), index.is_clustered(), group)
 }
 
-fn origin_among(block: BlockId, fences: &[Fence], is_clustered: bool, group: usize) -> Option<Origin> {
+pub fn origin_among(block: BlockId, fences: &[Fence], is_clustered: bool, group: usize) -> Option<Origin> {
     let fence = fences.get(group).filter(|fence| fence.rows > PAGE_ROWS)?;
     let rows = |fences: &[Fence]| fences.iter().map(|fence| u64::from(fence.rows)).sum::<u64>();
     let bound = |group: usize| u64::MAX / rows(fences) * rows(&fences[..group]);
@@ -108,42 +108,4 @@ pub(crate) async fn identify(
         stats.reads += 1;
     }
     partial.identify_exemplars(&known);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The hashes of four row groups, each with the given last id and first start.
-    fn hashes(of: impl Fn(u128) -> (u128, u64)) -> Vec<[u64; 2]> {
-        let fence = |(id, min_start): (u128, u64)| Fence {
-            first_trace: TraceId::default(),
-            last_trace: TraceId(id.to_be_bytes()),
-            offset: 0,
-            length: 0,
-            rows: 2 * PAGE_ROWS,
-            traces: 1_000,
-            min_start,
-            max_start: min_start + 100,
-            max_end: min_start + 100,
-            tail_keys: Vec::new(),
-            tail_is_open: false,
-        };
-        let fences: Vec<_> = (1..=4).map(of).map(fence).collect();
-        let ranges = (0..4).map(|group| origin_among(BlockId(1), &fences, false, group).unwrap().hashes);
-        ranges
-            .map(|range| [range.start(), range.end()].map(|hash| hash.div_ceil(1 << 62)))
-            .collect()
-    }
-
-    #[test]
-    fn only_random_samples_divide_the_hashes() {
-        assert_eq!(hashes(|at| (at << 120, 5)), [[0, 1], [1, 2], [2, 3], [3, 4]]);
-        assert_eq!(hashes(|at| (at, 100 * at as u64)), [[0, 4]; 4], "ids follow the time");
-        assert_eq!(
-            hashes(|at| (at << if at == 1 { 60 } else { 120 }, 5)),
-            [[0, 4]; 4],
-            "some ids are short"
-        );
-    }
 }

@@ -38,7 +38,7 @@ pub struct FairScheduler {
     spawned: Arc<()>,
     clock: Arc<dyn Clock>,
     at_once: usize,
-    state: Mutex<State>,
+    pub state: Mutex<State>,
     scan_delay: OnceLock<ScanDelay>,
 }
 
@@ -64,24 +64,25 @@ impl std::fmt::Debug for FairScheduler {
     }
 }
 
-#[derive(Default)]
-struct State {
+#[derive(Debug, Default)]
+pub struct State {
     /// Threads that hold a CPU slot.
-    computing: usize,
+    pub computing: usize,
     /// Only tenants that hold or wait for a CPU slot, so the map stays small.
-    tenants: HashMap<TenantId, TenantState>,
+    pub tenants: HashMap<TenantId, TenantState>,
     /// CPU time of the most recently served tenant at the moment it was served.
     virtual_time: u64,
 }
 
-#[derive(Default)]
-struct TenantState {
+#[derive(Debug, Default)]
+pub struct TenantState {
     /// Nanoseconds computed, on the scale of [`State::virtual_time`].
     cpu_nanos: u64,
     computing: usize,
     waiting: VecDeque<Arc<Waiter>>,
 }
 
+#[derive(Debug)]
 struct Waiter {
     thread: Thread,
     granted: AtomicBool,
@@ -352,6 +353,3 @@ impl Drop for CpuSlot {
         self.release();
     }
 }
-
-#[cfg(test)]
-mod tests;

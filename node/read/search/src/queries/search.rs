@@ -16,7 +16,7 @@
 
 mod cross_tenant;
 mod cutoff;
-mod deferred;
+pub mod deferred;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -225,7 +225,7 @@ impl Search {
             floor,
             found: Mutex::new(Found {
                 top: TopTraces::in_order(plan.request().limit, plan.order()),
-                deferred: DeferredFinds::new(),
+                deferred: DeferredFinds::default(),
                 has_unreadable: false,
             }),
             observer,

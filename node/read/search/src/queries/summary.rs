@@ -11,7 +11,7 @@
 //! Invariants: the series equal those of a scan unless a model call has spans that no flush saw together
 //! ([`scans_model_calls`]); every block that is not counted is reported.
 
-mod edges;
+pub mod edges;
 mod erased_services;
 mod hidden_traces;
 

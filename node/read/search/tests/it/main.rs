@@ -57,6 +57,7 @@ mod store_fixture;
 mod summaries;
 mod threads;
 mod trace_indexes;
+mod unit;
 mod verdicts;
 mod views;
 mod width;

@@ -33,7 +33,7 @@ pub(super) fn hash_of(trace: &TraceId) -> u64 {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Tier {
+pub enum Tier {
     Sample,
     Failed,
     Other,
@@ -41,20 +41,21 @@ enum Tier {
 
 /// A trace, or its piece in one row group.
 #[derive(Debug, Clone, Copy)]
-struct Trace {
+pub struct Trace {
     /// The upper half of [`hash_of`].
-    hash: u32,
+    pub hash: u32,
     /// A number of [`ServiceSets`].
-    set: u32,
-    rows: u32,
-    partition: u16,
-    tier: Tier,
+    pub set: u32,
+    pub rows: u32,
+    pub partition: u16,
+    pub tier: Tier,
 }
 
 /// The partition of every trace.
-pub(super) struct Partitions {
+#[derive(Debug)]
+pub struct Partitions {
     /// Ascending by hash, once they are assigned.
-    traces: Vec<Trace>,
+    pub traces: Vec<Trace>,
     pub count: usize,
     /// The number of leading partitions that hold the sample.
     pub sampled: usize,
@@ -81,7 +82,7 @@ impl Partitions {
         Ok(Self::assign(traces, &sets, rows_max))
     }
 
-    fn assign(mut traces: Vec<Trace>, sets: &ServiceSets, rows_max: u32) -> Self {
+    pub fn assign(mut traces: Vec<Trace>, sets: &ServiceSets, rows_max: u32) -> Self {
         let ranks = sets.ranks(&traces);
         traces.sort_unstable_by_key(|trace| {
             let rank = if trace.tier == Tier::Sample {
@@ -176,11 +177,11 @@ fn join_pieces(traces: &mut Vec<Trace>, sets: &mut ServiceSets) {
 }
 
 /// Numbers services, and the sets of them that traces have.
-#[derive(Default)]
-struct ServiceSets {
-    names: Interner,
+#[derive(Debug, Default)]
+pub struct ServiceSets {
+    pub names: Interner,
     /// By service: the traces so far.
-    frequencies: Vec<u64>,
+    pub frequencies: Vec<u64>,
     /// By set: its services, ascending.
     members: Vec<Vec<u32>>,
     member_count: usize,
@@ -197,7 +198,7 @@ impl ServiceSets {
         services
     }
 
-    fn number(&mut self, services: &mut Vec<u32>) -> u32 {
+    pub fn number(&mut self, services: &mut Vec<u32>) -> u32 {
         services.dedup();
         services.sort_unstable();
         services.dedup();
@@ -266,55 +267,5 @@ impl ServiceSets {
             }
         }
         turns
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TEAMS: u32 = 20;
-    const ROWS_MAX: u32 = 4_000;
-
-    /// Service `n` below [`TEAMS`] is the backend of a team, and is called by 10 rare services of different frequencies.
-    fn plan_of_teams() -> Partitions {
-        let mut sets = ServiceSets::default();
-        for service in 0..11 * TEAMS {
-            sets.names.intern(&service.to_le_bytes());
-            sets.frequencies.push(0);
-        }
-        let mut traces = Vec::new();
-        for caller in TEAMS..11 * TEAMS {
-            for _ in 0..10 + caller / TEAMS {
-                traces.push(Trace {
-                    hash: traces.len() as u32,
-                    set: sets.number(&mut vec![caller, caller % TEAMS]),
-                    rows: 10,
-                    partition: 0,
-                    tier: match traces.len() % 64 {
-                        0 => Tier::Sample,
-                        1 => Tier::Failed,
-                        _ => Tier::Other,
-                    },
-                });
-            }
-        }
-        Partitions::assign(traces, &sets, ROWS_MAX)
-    }
-
-    #[test]
-    fn each_partition_has_one_tier_and_keeps_its_limit() {
-        let plan = plan_of_teams();
-        for partition in 0..plan.count {
-            let own = || {
-                plan.traces
-                    .iter()
-                    .filter(|trace| usize::from(trace.partition) == partition)
-            };
-            let tiers = BTreeSet::from_iter(own().map(|trace| trace.tier));
-            assert_eq!(tiers.len(), 1);
-            assert_eq!(tiers.contains(&Tier::Sample), partition < plan.sampled);
-            assert!(own().map(|trace| trace.rows).sum::<u32>() <= ROWS_MAX);
-        }
     }
 }

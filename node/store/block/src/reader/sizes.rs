@@ -26,7 +26,7 @@ const NAMES_MAX: usize = 500;
 const OTHER_SERVICES: &[u8] = b"(others)";
 /// Attribute keys of one column of raw fields that are measured, and the largest of them that are named.
 const KEYS_MAX: usize = 20_000;
-const NAMED_KEYS_MAX: usize = 500;
+pub const NAMED_KEYS_MAX: usize = 500;
 /// The bytes of an operation's strings that are compressed; the rest is extrapolated from their second half.
 const PROBE_BYTES: usize = 32 << 10;
 /// Fewer bytes do not compress.
@@ -75,10 +75,10 @@ struct Ledger {
 }
 
 /// The first strings of one operation and part, and the length of all.
-#[derive(Default)]
-struct Probe {
+#[derive(Debug, Default)]
+pub struct Probe {
     head: Vec<u8>,
-    length: usize,
+    pub length: usize,
 }
 
 impl Probe {
@@ -105,15 +105,16 @@ impl Probe {
 }
 
 /// The strings of one column by operation and part.
-struct Probes {
+#[derive(Debug)]
+pub struct Probes {
     /// The column's own part first.
-    parts: Vec<SpanPart>,
-    numbers: HashMap<Vec<u8>, usize>,
-    probes: HashMap<(u32, usize), Probe>,
+    pub parts: Vec<SpanPart>,
+    pub numbers: HashMap<Vec<u8>, usize>,
+    pub probes: HashMap<(u32, usize), Probe>,
 }
 
 impl Probes {
-    fn new(part: SpanPart) -> Self {
+    pub fn new(part: SpanPart) -> Self {
         Self {
             parts: vec![part],
             numbers: HashMap::new(),
@@ -141,7 +142,7 @@ impl Probes {
     }
 
     /// Adds one value of the column, split into its attributes if it has some.
-    fn push_value(&mut self, operation: u32, value: &[u8]) {
+    pub fn push_value(&mut self, operation: u32, value: &[u8]) {
         match self.parts[0] {
             SpanPart::Field(Field::Tail) => {
                 entries(value).for_each(|entry| self.push_attribute(operation, entry, SpanPart::SpanAttribute));
@@ -244,7 +245,7 @@ impl Ledger {
 }
 
 /// For each of `count` parts: whether it is among the [`NAMED_KEYS_MAX`] with the most weight over all operations.
-fn largest_parts(weights: &[((u32, usize), f64)], count: usize) -> Vec<bool> {
+pub fn largest_parts(weights: &[((u32, usize), f64)], count: usize) -> Vec<bool> {
     let mut ranked = Vec::from_iter((0..count).map(|part| (0.0_f64, part)));
     weights.iter().for_each(|((_, part), weight)| ranked[*part].0 += weight);
     ranked.sort_by(|one, other| other.0.total_cmp(&one.0));
@@ -377,25 +378,5 @@ impl RowGroup {
             parts: HashMap::new(),
             compressor: zstd::bulk::Compressor::new(ZSTD_LEVEL).map_err(Error::from)?,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_key_is_named_behind_ten_thousand_small_ones() {
-        let mut probes = Probes::new(SpanPart::Field(Field::Tail));
-        for n in 0..=10_000 {
-            let (mut pair, mut field) = (Vec::new(), Vec::new());
-            model::proto::write_bytes(&mut pair, 1, format!("key.{n:05}").as_bytes());
-            model::proto::write_bytes(&mut field, model::otlp::span_field::ATTRIBUTES, &pair);
-            (0..=n / 10_000).for_each(|operation| probes.push_value(operation, &field));
-        }
-        let weights = Vec::from_iter(probes.probes.iter().map(|(key, probe)| (*key, probe.length as f64)));
-        let is_named = largest_parts(&weights, probes.parts.len());
-        assert!(is_named[probes.numbers[&b"key.10000"[..]]]);
-        assert_eq!(is_named.iter().filter(|is_named| **is_named).count(), NAMED_KEYS_MAX);
     }
 }

@@ -33,7 +33,7 @@ pub type ModelGroup = (Service, Arc<str>, u8);
 
 /// The counts of one cell.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Usage(Tally);
+pub struct Usage(pub Tally);
 
 impl Usage {
     pub fn calls(&self) -> u64 {
@@ -137,7 +137,7 @@ impl ModelUsage {
         Ok((usage.bounded(), caveats))
     }
 
-    fn add(&mut self, group: ModelGroup, cells: impl IntoIterator<Item = (u32, Usage)>) {
+    pub fn add(&mut self, group: ModelGroup, cells: impl IntoIterator<Item = (u32, Usage)>) {
         let known = self.0.entry(group).or_default();
         for (interval, usage) in cells {
             let sums = known.entry(interval).or_default().0.iter_mut();
@@ -166,7 +166,7 @@ impl ModelUsage {
         }
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
+    pub fn write(&self, out: &mut Vec<u8>) {
         write_varint(out, self.0.len() as u64);
         for ((service, model, status), cells) in &self.0 {
             out.push(u8::from(matches!(service, Service::Named(_))));
@@ -188,7 +188,7 @@ impl ModelUsage {
         }
     }
 
-    pub(super) fn write_extension(&self, caveats: Caveats, out: &mut Vec<u8>) {
+    pub fn write_extension(&self, caveats: Caveats, out: &mut Vec<u8>) {
         out.push(u8::from(caveats.has_former_counts) | (u8::from(caveats.crosses_services) << 1));
         for usage in self.0.values().flat_map(BTreeMap::values) {
             usage
@@ -200,7 +200,7 @@ impl ModelUsage {
     }
 
     /// Completes the cells; `None` if the bytes are malformed.
-    pub(super) fn read_extension(&mut self, from: &mut ByteReader<'_>) -> Option<Caveats> {
+    pub fn read_extension(&mut self, from: &mut ByteReader<'_>) -> Option<Caveats> {
         let flags = from.u8()?;
         for Usage([.., calls, tokens]) in self.0.values_mut().flat_map(BTreeMap::values_mut) {
             (*calls, *tokens) = (from.varint().filter(|calls| *calls <= CALLS_MAX)?, from.varint()?);
@@ -212,7 +212,7 @@ impl ModelUsage {
     }
 
     /// `None` if the bytes are malformed.
-    pub(super) fn read(from: &mut ByteReader<'_>) -> Option<Self> {
+    pub fn read(from: &mut ByteReader<'_>) -> Option<Self> {
         let (mut read, mut cells_left) = (Self::default(), CELLS_MAX);
         for _ in 0..from.count(CELLS_MAX)? {
             let service = match from.u8()? {
@@ -236,36 +236,5 @@ impl ModelUsage {
             read.add(group, cells);
         }
         Some(read)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use model::llm::Call;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn usage_reads_back_whole_or_not_at_all(
-            calls in prop::collection::vec(("[ab]?", "[mn]", 0..3_u8, 0..9_u32, any::<[Option<u32>; 3]>()), 0..20),
-            cut in any::<prop::sample::Index>(),
-        ) {
-            let (mut usage, mut bytes) = (ModelUsage::default(), Vec::new());
-            for (service, model, status, interval, tokens) in calls {
-                let call = Call { model: model.into(), provider: None, tokens, cache_write: tokens[1], response: None };
-                let group = (Service::Named(service.as_bytes().into()), Arc::clone(&call.model), status);
-                usage.add(group, [(interval, Usage(call.tally()))]);
-            }
-            usage.forget_services(&|name| name == b"a");
-            usage.write(&mut bytes);
-            prop_assert_eq!(ModelUsage::read(&mut ByteReader::new(&bytes[..cut.index(bytes.len())])), None);
-            let caveats = Caveats { has_former_counts: cut.index(2) == 0, crosses_services: cut.index(3) == 1 };
-            usage.write_extension(caveats, &mut bytes);
-            let from = &mut ByteReader::new(&bytes);
-            let mut read = ModelUsage::read(from).unwrap();
-            prop_assert_eq!((read.read_extension(from), read), (Some(caveats), usage));
-        }
     }
 }

@@ -65,7 +65,7 @@ impl Directory {
         read_checked(reader, object, range, open).await
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut frame = [VERSION.to_le_bytes(), [self.has_spans.into(), self.is_lossy.into()]].concat();
         for block in &self.blocks {
             frame.extend(block.id.0.to_le_bytes());
@@ -81,7 +81,7 @@ impl Directory {
         .concat()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut from = ByteReader::new(bytes);
         let (magic, length) = (from.u32()?, from.u32()?);
         let mut from = ByteReader::new(from.take(length as usize)?);
@@ -195,25 +195,5 @@ impl RollupWriter {
         let offset = file.len() as u64;
         file.extend(ending_without_blocks(directory.encode(), &self.tenant, offset)?);
         Ok((file, offset))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn a_directory_round_trips_and_a_cut_one_is_refused(
-            (blocks, has_spans, is_lossy, cut) in any::<(Vec<(u128, u64, bool)>, bool, bool, prop::sample::Index)>(),
-        ) {
-            let blocks = blocks.into_iter().map(|(id, created_unix_nanos, has_parts)| Listed { id: BlockId(id), created_unix_nanos, has_parts }).collect();
-            let directory = Directory { blocks, has_spans, is_lossy };
-            let bytes = directory.encode();
-            prop_assert_eq!(Directory::decode(&bytes), Some(directory));
-            prop_assert_eq!(Directory::decode(&bytes[..cut.index(bytes.len())]), None);
-        }
     }
 }

@@ -25,7 +25,8 @@ const REMEMBERED_BYTES_MAX: usize = 8 << 20;
 const EVENT_NAME: u32 = 2;
 
 /// Adds the postings of one slot, in any order and with some repetitions.
-pub(super) struct Collector<'a> {
+#[derive(Debug)]
+pub struct Collector<'a> {
     out: &'a mut Vec<Posting>,
     slot: u64,
     recent: Vec<Posting>,
@@ -34,7 +35,7 @@ pub(super) struct Collector<'a> {
 }
 
 impl<'a> Collector<'a> {
-    pub(super) fn new(slot: u64, out: &'a mut Vec<Posting>) -> Self {
+    pub fn new(slot: u64, out: &'a mut Vec<Posting>) -> Self {
         Self {
             out,
             slot,
@@ -151,7 +152,7 @@ impl<'a> Collector<'a> {
         texts_of(value, &mut |text| self.text(text));
     }
 
-    fn text(&mut self, text: &[u8]) {
+    pub fn text(&mut self, text: &[u8]) {
         let unseen = self.unseen_end(text);
         let add = |word: Word| {
             let posting = hash_of(word) << SLOT_BITS | self.slot;
@@ -183,27 +184,5 @@ impl<'a> Collector<'a> {
         last.truncate(shared);
         last.extend_from_slice(&text[shared..]);
         &text[text[..shared].iter().rposition(|byte| separates(*byte)).unwrap_or(0)..]
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    proptest::proptest! {
-        #[test]
-        fn a_repeated_history_loses_no_word(steps in proptest::collection::vec(("[a-f1. -]{0,200}", 0..90usize), 1..9)) {
-            let (mut history, mut found, mut wanted) = (String::new(), Vec::new(), BTreeSet::new());
-            let mut collector = Collector::new(0, &mut found);
-            for (added, dropped) in steps {
-                history.truncate(history.len().saturating_sub(dropped));
-                history += &added;
-                collector.text(history.as_bytes());
-                of_whole_text(history.as_bytes(), |word| _ = wanted.insert(hash_of(word) << SLOT_BITS));
-            }
-            proptest::prop_assert_eq!(BTreeSet::from_iter(found), wanted);
-        }
     }
 }

@@ -73,7 +73,7 @@ fn parameter(sum: u64, count: u64) -> u32 {
 }
 
 /// Appends a page of distinct, ascending postings; there must be one.
-pub(crate) fn encode(postings: &[Posting], slots: u64, out: &mut Vec<u8>) {
+pub fn encode(postings: &[Posting], slots: u64, out: &mut Vec<u8>) {
     let words = || postings.chunk_by(|one, next| one >> SLOT_BITS == next >> SLOT_BITS);
     let (count, mut hash) = (words().count() as u64, postings[0] >> SLOT_BITS);
     let hash_bits = parameter((postings[postings.len() - 1] >> SLOT_BITS) - hash, count);
@@ -102,7 +102,7 @@ pub(crate) fn encode(postings: &[Posting], slots: u64, out: &mut Vec<u8>) {
 }
 
 /// Appends the postings of a page whose first hash is `hash`; `None` if it is malformed. All their slots are below `slots`.
-pub(crate) fn decode(page: &[u8], mut hash: u64, slots: u64, out: &mut Vec<Posting>) -> Option<()> {
+pub fn decode(page: &[u8], mut hash: u64, slots: u64, out: &mut Vec<Posting>) -> Option<()> {
     let mut c = ByteReader::new(page);
     let (words, hash_bits) = (c.varint()?, Some(u32::from(c.u8()?)).filter(|bits| *bits <= HASH_BITS)?);
     let mut reader = BitReader {
@@ -126,26 +126,4 @@ pub(crate) fn decode(page: &[u8], mut hash: u64, slots: u64, out: &mut Vec<Posti
         }
     }
     Some(())
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::collection::btree_set;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn a_page_returns_its_postings((slots, pairs) in prop_oneof![1..300u64, Just(SLOTS_MAX)].prop_flat_map(|slots| {
-            let hash = prop_oneof![20 => 0..2u64, 20 => 0..5_000u64, 1 => 0..1u64 << HASH_BITS];
-            (Just(slots), btree_set((hash, 0..slots), 1..400))
-        })) {
-            let postings = Vec::from_iter(pairs.iter().map(|(hash, slot)| hash << SLOT_BITS | slot));
-            let (mut page, mut read) = (Vec::new(), Vec::new());
-            encode(&postings, slots, &mut page);
-            prop_assert_eq!(decode(&page, postings[0] >> SLOT_BITS, slots, &mut read), Some(()));
-            prop_assert_eq!(read, postings);
-        }
-    }
 }

@@ -18,3 +18,4 @@ mod shared_ids;
 mod substrings;
 mod summaries;
 mod support;
+mod unit;

@@ -15,7 +15,7 @@ pub(super) type IntervalCounts = (u32, [u64; 2]);
 
 /// The counts of one value.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Occurrences {
+pub struct Occurrences {
     /// The first interval, and the sums over all intervals.
     total: IntervalCounts,
     /// Ascending; empty if there is only one interval.
@@ -147,7 +147,7 @@ pub(super) fn most_frequent(sums: &[[u64; 2]]) -> Option<Vec<bool>> {
 
 impl ValueCounts {
     /// Adds up entries that are in any order.
-    pub(super) fn new(mut entries: Vec<Entry>) -> Self {
+    pub fn new(mut entries: Vec<Entry>) -> Self {
         entries.retain(|(_, occurrences)| occurrences.total.1 != [0; 2]);
         entries.sort_unstable_by(|one, other| order(&one.0, &other.0));
         entries.dedup_by(|next, kept| {
@@ -176,7 +176,7 @@ impl ValueCounts {
         self.entries.iter().map(|(_, occurrences)| occurrences.total.1)
     }
 
-    pub(super) fn merge(&mut self, other: Self) {
+    pub fn merge(&mut self, other: Self) {
         let (mut new, mut at) = (Vec::new(), 0);
         let stride = self.entries.len().div_ceil(other.entries.len().max(1)).max(1);
         for entry in other.entries {
@@ -277,41 +277,5 @@ impl Codec for ValueCounts {
 
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
         Codec::read(from).map(Self::new)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::collection::vec;
-    use proptest::{prop_assert_eq, proptest};
-
-    use super::*;
-    use crate::codec::{decode, encode};
-
-    fn counted(spans: &[(i64, u32, [u64; 2])]) -> ValueCounts {
-        let value = |n: i64| {
-            if n % 2 == 0 {
-                Static::Int(n)
-            } else {
-                Static::Str(format!("v{n}").into())
-            }
-        };
-        ValueCounts::new(
-            spans
-                .iter()
-                .map(|(n, index, counts)| (value(*n), vec![(*index, *counts)].into()))
-                .collect(),
-        )
-    }
-
-    proptest! {
-        #[test]
-        fn merged_parts_equal_the_whole(parts in vec(vec((0..60_i64, 0..3_u32, [0..3_u64, 0..2_u64]), 0..40), 0..6)) {
-            let mut merged = ValueCounts::default();
-            for part in &parts {
-                merged.merge(decode(&encode(&counted(part))).unwrap());
-            }
-            prop_assert_eq!(merged, counted(&parts.concat()));
-        }
     }
 }

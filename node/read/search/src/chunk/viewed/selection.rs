@@ -17,9 +17,10 @@ pub(super) struct Selection {
 }
 
 /// See [`Preorder`].
-pub(super) struct Trees {
-    pub(super) descendants: Vec<u32>,
-    pub(super) parent_distance: Vec<u32>,
+#[derive(Debug)]
+pub struct Trees {
+    pub descendants: Vec<u32>,
+    pub parent_distance: Vec<u32>,
 }
 
 impl Selection {
@@ -109,7 +110,7 @@ fn parent(trees: Preorder<'_>, row: u32) -> Option<u32> {
 /// The trees of the shown `rows`, which are put into their depth-first order. A span below a foreign one becomes an orphan, and
 /// its subtree moves behind the tree that enclosed it. Orphans are not sorted by their starts, which would have to be read for
 /// every query.
-fn prune(stored: Preorder<'_>, is_shown: &[bool], rows: &mut [u32]) -> Trees {
+pub fn prune(stored: Preorder<'_>, is_shown: &[bool], rows: &mut [u32]) -> Trees {
     let shown_parent = |row: u32| parent(stored, row).filter(|parent| is_shown[*parent as usize]);
     let mut tops = vec![0; is_shown.len()];
     for row in rows.iter() {
@@ -134,27 +135,5 @@ fn prune(stored: Preorder<'_>, is_shown: &[bool], rows: &mut [u32]) -> Trees {
     Trees {
         descendants,
         parent_distance,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_subtree_below_a_foreign_span_moves_behind_the_tree_around_it() {
-        // 0 ─┬─ 1 (foreign) ── 2 ── 3
-        //    └─ 4
-        let stored = Preorder {
-            descendants: &[4, 2, 1, 0, 0],
-            parent_distance: &[0, 1, 1, 1, 4],
-        };
-        let mut rows = [0, 2, 3, 4];
-        let trees = prune(stored, &[true, false, true, true, true], &mut rows);
-        assert_eq!(rows, [0, 4, 2, 3]);
-        assert_eq!(
-            (trees.descendants, trees.parent_distance),
-            (vec![1, 0, 1, 0], vec![0, 1, 0, 1])
-        );
     }
 }

@@ -43,29 +43,29 @@ enum RemoteOutcome {
 }
 
 /// The positions of unclaimed jobs.
-#[derive(Default)]
-pub(super) struct PendingJobs {
+#[derive(Debug, Default)]
+pub struct PendingJobs {
     local: BTreeSet<usize>,
     /// Jobs assigned to other nodes, by node.
-    remote: BTreeMap<NodeId, BTreeSet<usize>>,
+    pub remote: BTreeMap<NodeId, BTreeSet<usize>>,
     /// Likewise, for blocks of which that node has a copy.
-    at_copies: BTreeMap<NodeId, BTreeSet<usize>>,
+    pub at_copies: BTreeMap<NodeId, BTreeSet<usize>>,
 }
 
 impl PendingJobs {
-    pub(super) fn new(count: usize) -> Self {
+    pub fn new(count: usize) -> Self {
         Self {
             local: (0..count).collect(),
             ..Self::default()
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.first().is_none()
     }
 
     /// The newest pending job.
-    pub(super) fn first(&self) -> Option<usize> {
+    pub fn first(&self) -> Option<usize> {
         let assigned = self
             .remote
             .values()
@@ -74,12 +74,12 @@ impl PendingJobs {
         self.local.first().into_iter().chain(assigned).min().copied()
     }
 
-    pub(super) fn has_job_for_thread(&self) -> bool {
+    pub fn has_job_for_thread(&self) -> bool {
         !self.local.is_empty() || self.remote.values().any(|pending| !pending.is_empty())
     }
 
     /// The next job for a local thread: local jobs first, then one stolen from another node.
-    pub(super) fn take(&mut self) -> Option<usize> {
+    pub fn take(&mut self) -> Option<usize> {
         let own = self.local.pop_first();
         own.or_else(|| {
             let newest = self
@@ -91,7 +91,7 @@ impl PendingJobs {
     }
 
     /// The node's newest job, and further ones that `fit` it.
-    fn take_for(&mut self, node: NodeId, fit: impl Fn(usize, usize) -> bool) -> Vec<usize> {
+    pub fn take_for(&mut self, node: NodeId, fit: impl Fn(usize, usize) -> bool) -> Vec<usize> {
         let (pending, batches) = match (self.at_copies.get_mut(&node), self.remote.get_mut(&node)) {
             (Some(pending), _) if !pending.is_empty() => (pending, 1),
             // Batches shrink, so that jobs remain for the first worker that becomes idle.
@@ -352,35 +352,5 @@ impl Shared {
         for _ in 0..self.context.scheduler.at_once().min(jobs.len()) {
             self.start_thread();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn threads_take_local_jobs_first_and_then_steal_the_newest() {
-        let mut pending = PendingJobs::new(3);
-        pending.remote.insert(NodeId(1), [4, 7, 8, 10, 11].into());
-        pending.remote.insert(NodeId(2), [3, 9].into());
-        pending.remote.insert(NodeId(3), BTreeSet::new());
-        assert_eq!(pending.take_for(NodeId(1), |one, other| one % 2 == other % 2), [4, 8]);
-        assert_eq!(pending.take_for(NodeId(1), |_, _| true), [7]);
-        assert!(pending.take_for(NodeId(4), |_, _| true).is_empty());
-        let taken: Vec<usize> = std::iter::from_fn(|| pending.take()).collect();
-        assert_eq!(taken, [0, 1, 2, 3, 9, 10, 11]);
-        assert!(pending.is_empty());
-    }
-
-    #[test]
-    fn no_thread_steals_a_job_from_the_node_that_has_its_copy() {
-        let mut pending = PendingJobs::new(0);
-        pending.at_copies.insert(NodeId(1), [4, 7].into());
-        assert_eq!(
-            (pending.has_job_for_thread(), pending.take(), pending.first()),
-            (false, None, Some(4))
-        );
-        assert_eq!(pending.take_for(NodeId(1), |_, _| true), [4, 7]);
     }
 }

@@ -16,7 +16,7 @@ const SKIPPED_PER_THREAD: usize = 4;
 const UNREAD_MEMORY_FACTOR: u64 = 3;
 
 #[derive(Debug)]
-pub(super) struct ThreadLimit {
+pub struct ThreadLimit {
     initial: usize,
     max: usize,
     /// The stored bytes of the scan's largest row group, and of the largest that it has read.
@@ -27,7 +27,7 @@ pub(super) struct ThreadLimit {
 }
 
 impl ThreadLimit {
-    pub(super) fn new(max: usize, largest: u64) -> Self {
+    pub fn new(max: usize, largest: u64) -> Self {
         Self {
             initial: max.min(INITIAL_THREADS),
             max,
@@ -44,7 +44,7 @@ impl ThreadLimit {
     }
 
     /// Counts a row group of this stored size as read.
-    pub(super) fn count_read(&mut self, bytes: u64) {
+    pub fn count_read(&mut self, bytes: u64) {
         self.largest_read = self.largest_read.max(bytes);
         self.groups_read += 1;
     }
@@ -54,7 +54,7 @@ impl ThreadLimit {
         self.groups_skipped += 1;
     }
 
-    pub(super) fn current(&self, budget: &Budget) -> usize {
+    pub fn current(&self, budget: &Budget) -> usize {
         let affordable = (budget.memory_free() / (self.largest * UNREAD_MEMORY_FACTOR).max(1)) as usize;
         let selective = (self.groups_skipped / SKIPPED_PER_THREAD).min(affordable);
         if self.groups_read == 0 && selective > 0 {
@@ -65,50 +65,5 @@ impl ThreadLimit {
             true => self.max.min(self.initial + self.groups_read + selective),
             false => self.initial,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use query::budget::{Limits, SharedMemory};
-
-    use super::*;
-
-    fn after(groups: usize, bytes: u64) -> ThreadLimit {
-        let mut limit = ThreadLimit::new(32, 1_000);
-        (0..groups).for_each(|_| limit.count_read(bytes));
-        limit
-    }
-
-    fn with_peak(mib: usize, shared: Vec<Arc<SharedMemory>>) -> Budget {
-        let budget = Budget::sharing(Limits::default(), shared);
-        budget.hold(mib << 20).unwrap();
-        budget.release(mib << 20);
-        budget
-    }
-
-    #[test]
-    fn each_row_group_allows_a_thread_up_to_the_maximum() {
-        let budget = with_peak(100, Vec::new());
-        let limits = [0, 1, 10, 100].map(|groups| after(groups, 1_000).current(&budget));
-        assert_eq!(limits, [8, 9, 18, 32]);
-        assert_eq!(ThreadLimit::new(3, 1_000).current(&budget), 3);
-    }
-
-    #[test]
-    fn wide_scans_and_larger_row_groups_to_come_keep_the_initial_limit() {
-        assert_eq!(after(100, 1_000).current(&with_peak(200, Vec::new())), 8);
-        assert_eq!(after(100, 100).current(&with_peak(20, Vec::new())), 8);
-    }
-
-    #[test]
-    fn the_memory_of_other_queries_lowers_the_limit() {
-        let pool = Arc::new(SharedMemory::new(400 << 20, "memory.queries"));
-        let (budget, other) = (with_peak(100, vec![Arc::clone(&pool)]), with_peak(0, vec![pool]));
-        assert_eq!(after(100, 1_000).current(&budget), 32);
-        other.hold(150 << 20).unwrap();
-        assert_eq!(after(100, 1_000).current(&budget), 8);
     }
 }

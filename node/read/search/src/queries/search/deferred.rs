@@ -11,7 +11,8 @@ use query::answer::Place;
 use shard::read::blocks::OpenBlock;
 
 /// The deferred matches of one row group.
-pub(super) struct RowGroupFinds<B = OpenBlock> {
+#[derive(Debug)]
+pub struct RowGroupFinds<B = OpenBlock> {
     pub(super) block: Arc<B>,
     pub(super) group: usize,
     pub(super) finds: Vec<Find>,
@@ -20,29 +21,32 @@ pub(super) struct RowGroupFinds<B = OpenBlock> {
 /// A match with its block and row group; `None` while it is being read.
 type Slot<B> = Option<(Arc<B>, usize, Find)>;
 
-fn held_bytes<B>(slot: Slot<B>) -> usize {
+pub fn held_bytes<B>(slot: Slot<B>) -> usize {
     slot.map_or(0, |(_, _, find)| find.held_bytes())
 }
 
-pub(super) struct DeferredFinds<B = OpenBlock> {
+#[derive(Debug)]
+pub struct DeferredFinds<B = OpenBlock> {
     by_place: BTreeMap<Place, Slot<B>>,
 }
 
-impl<B> DeferredFinds<B> {
-    pub(super) fn new() -> Self {
+impl<B> Default for DeferredFinds<B> {
+    fn default() -> Self {
         Self {
             by_place: BTreeMap::new(),
         }
     }
+}
 
+impl<B> DeferredFinds<B> {
     /// The positions of the deferred matches, newest first.
-    pub(super) fn places(&self) -> impl Iterator<Item = Place> {
+    pub fn places(&self) -> impl Iterator<Item = Place> {
         self.by_place.keys().copied()
     }
 
     /// Adds the matches of a row group. A match replaces another part of its trace with the same start time; returns
     /// the bytes that the replaced parts held.
-    pub(super) fn add(&mut self, block: &Arc<B>, group: usize, finds: Vec<Find>) -> usize {
+    pub fn add(&mut self, block: &Arc<B>, group: usize, finds: Vec<Find>) -> usize {
         let mut held = 0;
         for find in finds {
             let place = find.place();
@@ -62,7 +66,7 @@ impl<B> DeferredFinds<B> {
     }
 
     /// Takes the newest matches, from at most `groups` row groups. Call [`DeferredFinds::read`] after reading them.
-    pub(super) fn take(&mut self, groups: usize) -> Vec<RowGroupFinds<B>> {
+    pub fn take(&mut self, groups: usize) -> Vec<RowGroupFinds<B>> {
         let mut taken: Vec<RowGroupFinds<B>> = Vec::new();
         for slot in self.by_place.values_mut() {
             let Some((block, group, _)) = slot else { continue };
@@ -84,49 +88,8 @@ impl<B> DeferredFinds<B> {
     }
 
     /// Removes matches that were read or proved unreadable. Returns the bytes of the parts that replaced them meanwhile.
-    pub(super) fn read(&mut self, places: &[Place]) -> usize {
+    pub fn read(&mut self, places: &[Place]) -> usize {
         let removed = places.iter().filter_map(|place| self.by_place.remove(place));
         removed.map(held_bytes).sum()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use model::SpanTable;
-    use model::proto::{write_bytes, write_fixed64};
-    use query::budget::Budget;
-    use query::source::TimeRange;
-    use query::{SearchPlan, SearchRequest};
-
-    use super::*;
-    use crate::chunk::TableChunk;
-
-    fn finds() -> Vec<Find> {
-        let (mut table, mut span) = (SpanTable::new(), Vec::new());
-        write_bytes(&mut span, 1, &[1; 16]);
-        write_bytes(&mut span, 2, &[2; 8]);
-        write_fixed64(&mut span, 7, 1_000);
-        write_fixed64(&mut span, 8, 3_000);
-        let (resource, scope) = (table.intern_resource(None, b""), table.intern_scope(None, b""));
-        table.append(resource, scope, &span).unwrap();
-        let request = SearchRequest {
-            window: TimeRange::ALWAYS,
-            limit: 1,
-            spans_per_spanset: 1,
-            after: None,
-        };
-        let plan = SearchPlan::new(&query::parse("{}").unwrap(), request).unwrap();
-        let found = query::find_traces(&plan, &TableChunk::new(&table), &|_| false, None, &Budget::default());
-        found.unwrap().whole
-    }
-
-    #[test]
-    fn a_part_that_arrives_while_its_place_is_read_is_released() {
-        let (mut deferred, block, find) = (DeferredFinds::new(), Arc::new(()), finds().remove(0));
-        assert_eq!(deferred.add(&block, 0, finds()), 0);
-        assert_eq!(deferred.take(1).len(), 1);
-        assert_eq!(deferred.add(&block, 1, finds()), 0);
-        assert_eq!(deferred.read(&[find.place()]), find.held_bytes());
-        assert_eq!(deferred.places().count(), 0);
     }
 }

@@ -11,12 +11,12 @@ use crate::snapshot::{Snapshot, rfc3339};
 const EDGE_SPANS_MAX: u64 = 50_000_000;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Division {
+pub struct Division {
     /// `None` if no cell is left for summaries.
-    pub(super) summed: Option<Intervals>,
-    pub(super) edges: Vec<TimeRange>,
+    pub summed: Option<Intervals>,
+    pub edges: Vec<TimeRange>,
     /// The range that is counted, if an edge cannot be scanned and its cell counts whole.
-    widened: Option<TimeRange>,
+    pub widened: Option<TimeRange>,
 }
 
 impl Division {
@@ -38,7 +38,7 @@ impl Division {
     }
 
     /// Cells are right-closed, so the first nanosecond of a range that begins with a cell is an edge too.
-    fn of_range(asked: TimeRange, cell_nanos: u64, can_scan: impl Fn(TimeRange) -> bool) -> Self {
+    pub fn of_range(asked: TimeRange, cell_nanos: u64, can_scan: impl Fn(TimeRange) -> bool) -> Self {
         let range = |start_unix_nanos, end_unix_nanos| TimeRange {
             start_unix_nanos,
             end_unix_nanos,
@@ -76,30 +76,5 @@ impl Division {
         Some(Code::Summarised.because(format!(
             "an end of the range is thinned or too large to scan, so spans are counted from {start} to {end}"
         )))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_nanosecond_is_counted_once_and_a_wider_range_is_reported() {
-        let ranges = (1..30).flat_map(|start| (start + 1..40).map(move |end| (start, end)));
-        for ((start, end), scanned_from) in ranges.flat_map(|range| [0, 15, 99].map(|from| (range, from))) {
-            let asked = TimeRange {
-                start_unix_nanos: start,
-                end_unix_nanos: end,
-            };
-            let division = Division::of_range(asked, 10, |edge| edge.start_unix_nanos >= scanned_from);
-            assert!(scanned_from > 0 || division.widened.is_none());
-            let counted = division.widened.unwrap_or(asked);
-            let summed = division.summed.map(|intervals| intervals.window());
-            for at in (0..50).filter(|at| scanned_from == 0 || *at != counted.start_unix_nanos || at % 10 != 0) {
-                let has = |range: &TimeRange| (range.start_unix_nanos..=range.end_unix_nanos).contains(&at);
-                let times = division.edges.iter().chain(&summed).filter(|range| has(range)).count();
-                assert_eq!(times, usize::from(has(&counted)), "{at} in {asked:?}: {division:?}");
-            }
-        }
     }
 }

@@ -1,11 +1,24 @@
 //! Tests a live table's columns as queries see them.
 
+use model::Scope;
+use model::SpanTable;
 use model::Value;
+use model::column::Column;
+use model::column::DictView;
+use model::column::OwnedValues;
+use model::column::Rows;
+use model::column::Values;
+use model::column::gather;
 use model::column::slice_at;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
 use model::value::key_value;
-
-use super::*;
+use query::budget::Budget;
+use query::source::Chunk;
+use query::source::ColumnRead;
+use query::source::ColumnRef;
+use std::sync::Arc;
+use vivace_search::chunk::expansion::Expansion;
+use vivace_search::chunk::{TableChunk, viewed};
 
 /// `(row, value)` of every column of `column`, as text.
 fn check(table: &SpanTable, column: ColumnRef) -> Vec<(u32, String)> {

@@ -1,10 +1,13 @@
 //! Tests CPU slots under a manual clock. Threads are awaited by their effects, never by time.
 
-use std::sync::{Barrier, mpsc};
-
 use model::ManualClock;
-
-use super::*;
+use model::TenantId;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
+use std::sync::{Barrier, mpsc};
+use std::time::Duration;
+use vivace_search::execute::fair_scheduler::{Background, CpuSlot, FairScheduler, QUANTUM};
 
 fn tenant(name: &str) -> TenantId {
     TenantId::new(name).unwrap()

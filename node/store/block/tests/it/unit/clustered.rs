@@ -1,12 +1,15 @@
 //! Tests of the clustered tail against its input, and against the decoder of ordinary dictionaries.
 
+use block::clustered::{OpenFrames, read_frames};
+use block::decode::Chunk;
+use block::decode::{Dictionary, Plain};
+use block::encode::{Chunker, EncodedChunk};
+use block::format::PAGE_ROWS;
+use block::rows::Sparse;
+use block::rows::Text;
+use block::schema::Form;
 use model::ValueRef;
 use proptest::prelude::*;
-
-use super::*;
-use crate::decode::{Dictionary, Plain};
-use crate::encode::{Chunker, EncodedChunk};
-use crate::schema::Form;
 
 const ROWS: u32 = 6 * PAGE_ROWS + 100;
 

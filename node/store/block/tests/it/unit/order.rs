@@ -1,8 +1,12 @@
 //! Tests of preorder, subtree sizes, parents and row group boundaries on small synthetic traces.
 
-use super::*;
-use crate::format::ROW_GROUP_ROWS;
-use crate::rows::{CountsView, SparseView, TextView};
+use block::format::ROW_GROUP_ROWS;
+use block::format::ROW_GROUP_TEXT_BYTES;
+use block::format::TRACE_ROWS_MAX;
+use block::order::{Layout, NONE, lay_out};
+use block::rows::RowsView;
+use block::rows::{CountsView, SparseView, TextView};
+use model::TraceId;
 
 /// Span id, parent id, start.
 type TestSpan = (u64, u64, u64);

@@ -1,0 +1,29 @@
+//! Tests of single modules. Among the sources they would compile the crate a second time.
+
+mod advice;
+mod answer;
+mod budget;
+mod codec;
+mod counting;
+mod engine_tree;
+mod matcher;
+mod metrics_attributes_value_counts;
+mod metrics_finish;
+mod metrics_present;
+mod metrics_sketch;
+mod metrics_tables;
+mod metrics_weight;
+mod pattern;
+mod pattern_automaton;
+mod pattern_cost;
+mod pattern_value_set;
+mod prices;
+mod rowset;
+mod shorthand;
+mod tags_entry;
+mod tags_merge;
+mod tags_names;
+mod value;
+mod view;
+mod view_keys;
+mod words;
