@@ -28,7 +28,7 @@ mod kept;
 mod linked;
 mod probes;
 mod scanner;
-mod shared_objects;
+pub mod shared_objects;
 mod sorted;
 mod stale_words;
 mod suspects;

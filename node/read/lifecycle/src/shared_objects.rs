@@ -40,7 +40,7 @@ pub(crate) fn partly_used(view: &CatalogView) -> BTreeSet<ObjectId> {
 /// The partly used objects that are older than the shortest time for which any tenant keeps all its spans, or than
 /// [`SHARED_FOR_MAX`]. Their remaining blocks must be moved, so that no tenant's bytes outlive its retention in them. Sparse objects
 /// are overdue after [`SPARSE_FOR_MAX`].
-pub(crate) fn overdue(view: &CatalogView, limits: &LimitSettings, now_unix_nanos: u64) -> BTreeSet<ObjectId> {
+pub fn overdue(view: &CatalogView, limits: &LimitSettings, now_unix_nanos: u64) -> BTreeSet<ObjectId> {
     let kept = |limits: &Limits| limits.thins_after().unwrap_or(limits.retention).duration();
     let of_tenants = limits.tenants.keys().map(|tenant| kept(&limits.of(tenant)));
     let shortest = of_tenants.fold(kept(&limits.defaults).min(SHARED_FOR_MAX), Duration::min);
@@ -77,54 +77,4 @@ fn sparse(view: &CatalogView, objects: &BTreeSet<ObjectId>) -> BTreeSet<ObjectId
         unused > used.bytes.max(used.blocks * FREED_BYTES_MIN)
     });
     used.into_keys().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use catalog::{BlockExtent, ByteRange, ObjectRecord, SplitTraces};
-    use model::{BlockId, TenantId, TraceId};
-
-    use super::*;
-
-    #[test]
-    fn a_mostly_unused_object_is_overdue_after_an_hour_and_another_after_a_day() {
-        for (object_kib, block_kib, hours) in [(1_000, 1, 1), (1_000, 600, 24), (20, 1, 24)] {
-            let object = ObjectRecord {
-                id: ObjectId(BlockId(1)),
-                path: "key".into(),
-                bytes: object_kib << 10,
-                footer: (object_kib << 10..object_kib << 10).into(),
-                checksum: 0,
-                etag: None,
-            };
-            let record = BlockRecord {
-                id: BlockId(2),
-                tenant: TenantId::new("quiet").unwrap(),
-                object: object.id,
-                row_groups: 1..2,
-                bloom: ByteRange::default(),
-                index: ByteRange::default(),
-                bytes: block_kib << 10,
-                spans: 1,
-                traces: 1,
-                min_unix_nanos: 0,
-                max_unix_nanos: 0,
-                min_trace: TraceId([1; 16]),
-                max_trace: TraceId([1; 16]),
-                level: 0,
-                split_traces: SplitTraces::All,
-                extent: BlockExtent::default(),
-                source: None,
-                created_unix_nanos: 1,
-            };
-            let view = CatalogView::of_object(object, vec![record]);
-            let overdue_at = |now| overdue(&view, &LimitSettings::default(), now).len();
-            let due = 1 + hours * crate::HOUR_NANOS;
-            assert_eq!(
-                [overdue_at(due - 1), overdue_at(due)],
-                [0, 1],
-                "{block_kib} of {object_kib} KiB"
-            );
-        }
-    }
 }

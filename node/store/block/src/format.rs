@@ -208,8 +208,8 @@ const _: () = assert!(ROW_GROUP_ROWS.is_multiple_of(PAGE_ROWS) && TRACE_ROWS_MAX
 /// Start times in whole seconds, rounded up and clamped to 31 bits. The intervals of metrics queries end at a whole
 /// second and include it, so all spans with the same second are in the same interval.
 pub mod second {
-    const NANOS: u64 = 1_000_000_000;
-    const LAST: u32 = i32::MAX as u32;
+    pub const NANOS: u64 = 1_000_000_000;
+    pub const LAST: u32 = i32::MAX as u32;
 
     /// The second of a start time that is given in nanoseconds since the epoch.
     pub fn of(start_unix_nanos: u64) -> u32 {
@@ -224,36 +224,6 @@ pub mod second {
         let start = end.checked_sub(NANOS).map_or(0, |before| before + 1);
         (start, if second >= LAST { u64::MAX } else { end })
     }
-
-    #[cfg(test)]
-    mod tests {
-        use super::*;
-
-        #[test]
-        fn every_start_lies_within_its_second() {
-            let whole = 1_700_000_000 * NANOS;
-            let last = u64::from(LAST) * NANOS;
-            for start in [
-                0,
-                1,
-                NANOS - 1,
-                NANOS,
-                NANOS + 1,
-                whole,
-                whole + 1,
-                last,
-                last + 1,
-                u64::MAX,
-            ] {
-                let (first, last) = bounds(of(start));
-                assert!(first <= start && start <= last, "{start}");
-            }
-            assert_eq!(
-                [of(0), of(1), of(NANOS), of(NANOS + 1), of(u64::MAX)],
-                [0, 1, 1, 2, LAST]
-            );
-        }
-    }
 }
 
 /// Duration buckets. The edges are every power of two, eight steps per octave from a microsecond up, and the round
@@ -263,7 +233,7 @@ pub mod duration {
     use std::sync::LazyLock;
 
     /// Lower edges in nanoseconds, ascending from 0.
-    static EDGES: LazyLock<Vec<u64>> = LazyLock::new(|| {
+    pub static EDGES: LazyLock<Vec<u64>> = LazyLock::new(|| {
         let mut edges = vec![0];
         for octave in 0..=62u32 {
             let base = 1u64 << octave;
@@ -314,34 +284,5 @@ pub mod duration {
     pub fn bounds(bucket: u16) -> (u64, Option<u64>) {
         let lower = EDGES.get(usize::from(bucket)).copied().unwrap_or(u64::MAX);
         (lower, EDGES.get(usize::from(bucket) + 1).copied())
-    }
-
-    #[cfg(test)]
-    mod tests {
-        use super::*;
-
-        #[test]
-        fn every_duration_lies_between_its_buckets_edges() {
-            let mut probes: Vec<i64> = EDGES
-                .iter()
-                .flat_map(|e| [e - (*e > 0) as u64, *e, e + 1])
-                .map(u64::cast_signed)
-                .collect();
-            probes.extend([7_777, 123_456_789, 99_999_999, 100_000_000, 100_000_001, i64::MAX]);
-            for nanos in probes {
-                let (lower, upper) = bounds(bucket(nanos));
-                assert!(lower <= nanos.cast_unsigned(), "{nanos}");
-                assert!(upper.is_none_or(|u| nanos.cast_unsigned() < u), "{nanos}");
-            }
-            assert_eq!([bucket(0), bucket(-5), bucket(i64::MIN)], [0; 3]);
-            assert!(EDGES.len() < 512);
-        }
-
-        #[test]
-        fn round_numbers_are_edges() {
-            for ms in [1u64, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000] {
-                assert_eq!(bounds(bucket((ms * 1_000_000).cast_signed())).0, ms * 1_000_000);
-            }
-        }
     }
 }

@@ -9,4 +9,5 @@ mod fixture;
 mod keeping;
 mod naive_model;
 mod node;
+mod shared_objects;
 mod verdicts;

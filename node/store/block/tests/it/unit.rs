@@ -3,6 +3,8 @@
 mod bloom;
 mod clustered;
 mod filter;
+mod format_duration;
+mod format_second;
 mod locator;
 mod long_traces;
 mod merge_partitions;
