@@ -28,7 +28,7 @@ const ALL_PLACES: &[Place] = &[Place::Blocks, Place::Logs];
 async fn every_release_opens_from_its_data_directories_its_bucket_and_its_backup() {
     let listed = std::fs::read_dir(archives()).unwrap();
     let all = Vec::from_iter(listed.map(|entry| entry.unwrap().path()));
-    assert!(all.len() >= 8, "fixtures are missing: {all:?}");
+    assert!(all.len() >= 9, "fixtures are missing: {all:?}");
     let opening = futures::stream::iter(&all).map(async |archive| {
         tokio::join!(open_data_directories(archive), async {
             open_bucket(archive).await;
@@ -174,7 +174,7 @@ async fn wait_for_upgrade(release: &Release, members: &[Member]) {
         60,
         async || {
             let view = settled_status(members).await.unwrap_or_default()["view"].take();
-            view["format"] == FORMER_LEVEL && view["shards"]["total"] == members.len()
+            view["format"].as_u64() >= Some(FORMER_LEVEL) && view["shards"]["total"] == members.len()
         },
     )
     .await;
