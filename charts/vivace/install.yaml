@@ -3131,6 +3131,20 @@ spec:
                               - name
                               type: object
                           type: object
+                        topics:
+                          description: 'What it is told of: Incidents, and Errors
+                            that are new, have regressed or came with a release. Default:
+                            Incidents. Change: rolling restart.'
+                          items:
+                            description: A kind of notifications.
+                            enum:
+                            - Incidents
+                            - Errors
+                            type: string
+                          maxItems: 2
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: set
                         type:
                           description: 'Webhook, Slack or Alertmanager. Required.
                             Change: rolling restart.'
@@ -3232,6 +3246,18 @@ spec:
                                   items:
                                     maxLength: 256
                                     minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  minItems: 1
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                group:
+                                  description: 'Ids of error groups, which the rule
+                                    marks as expected. Goes only with service and
+                                    failed: false. Default: any. Change: live.'
+                                  items:
+                                    maxLength: 16
+                                    pattern: ^[0-9a-f]{16}$
                                     type: string
                                   maxItems: 16
                                   minItems: 1
@@ -6788,6 +6814,18 @@ spec:
                                   items:
                                     maxLength: 256
                                     minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  minItems: 1
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                group:
+                                  description: 'Ids of error groups, which the rule
+                                    marks as expected. Goes only with service and
+                                    failed: false. Default: any. Change: live.'
+                                  items:
+                                    maxLength: 16
+                                    pattern: ^[0-9a-f]{16}$
                                     type: string
                                   maxItems: 16
                                   minItems: 1
