@@ -89,7 +89,7 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
     visit(&node, &browser, "").await;
     let group = text_of(&browser, ".error-groups tbody", "").await;
     assert!(
-        group.starts_with("catalog GET /rates no rate for order # 20 "),
+        group.starts_with("catalog GET /rates to rates.example no rate for order # 20 "),
         "{group}"
     );
     // Averaged over the hour, the rate would be 0.06.

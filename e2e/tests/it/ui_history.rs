@@ -105,7 +105,7 @@ async fn errors_are_listed_by_status_and_filtered() {
     import_errors(&node).await;
     let all = [
         "card declined: Ongoing",
-        "<img> no coupon: New",
+        "<img> no coupon: New in release",
         "out of stock: Regressed",
         "mailbox is full: Too little history",
     ];
@@ -165,7 +165,7 @@ async fn an_error_group_has_a_lasting_address_with_its_stack_trace_and_spans() {
 
     visit(&node, &browser, address).await;
     text_of(&browser, ".stack-trace", "at <b>redeem</b> (coupons.js:7)").await;
-    text_of(&browser, ".error-head", "First release 1.1").await;
+    text_of(&browser, ".error-head", "Introduced by 1.1").await;
     assert_eq!(
         text_of(&browser, ".error-endpoints tbody", "").await,
         "POST /orders 3 100 %"
