@@ -81,7 +81,7 @@ async fn import_errors(node: &Node) {
     let served = (60..10 * DAY_MINUTES).step_by(30);
     let mut old = Vec::from_iter(served.map(|minutes| request(ago(minutes), 10)));
     old.extend((1..10).map(|days| failed(ago(days * DAY_MINUTES + 1), "card declined")));
-    old.push(failed(ago(9 * DAY_MINUTES + 2), "out of stock"));
+    old.extend((2..5).map(|minutes| failed(ago(9 * DAY_MINUTES + minutes), "out of stock")));
     let recent = [
         (10..14, "card declined"),
         (14..17, "<img> no coupon"),
