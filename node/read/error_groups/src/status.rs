@@ -36,7 +36,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) unlisted: &'a [Day],
     /// Earlier spans may be missing from the lists. `None`: any may.
     pub(crate) complete_from: Option<u64>,
-    /// It may have occurred earlier, as another group.
+    /// Whether the error may have occurred earlier, as another group.
     pub(crate) may_be_renamed: bool,
 }
 

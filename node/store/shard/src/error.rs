@@ -11,7 +11,7 @@ use model::proto::Malformed;
 
 /// The operation in the error of a request that sends an object or a part of it.
 pub(crate) const UPLOAD: &str = "upload";
-/// That of a conditional write.
+/// The operation in the error of a conditional write.
 pub(crate) const CREATE: &str = "write";
 
 /// How the caller should handle the error.

@@ -1,4 +1,4 @@
-//! What jobs derive from many blocks: indexes of trace ids and words, rollups, and lists of long traces.
+//! Indexes over many blocks: of trace ids and words, rollups, and lists of long traces.
 
 pub mod long_traces;
 pub mod rollups;
