@@ -19,6 +19,8 @@ const RATE_AFTER_PEAK: u64 = 340;
 const PEAK: Duration = Duration::from_secs(330);
 /// The busiest node's CPU, as a multiple of the mean.
 const IMBALANCE_MAX: f64 = 1.3;
+/// Some of the generated spans have a sampling weight.
+const STORED_SPANS: &str = "{} | count_over_time() with(extrapolate=false)";
 
 /// Runs `vivace load` and returns its output.
 async fn load(arguments: &str) -> String {
@@ -137,7 +139,7 @@ impl Run<'_> {
     async fn counted_spans(&self) -> f64 {
         let now = jiff::Timestamp::now().as_second();
         let (start, end) = ((now - 7_200).to_string(), (now + 600).to_string());
-        let parameters = [("q", "{} | count_over_time()"), ("start", &start), ("end", &end)];
+        let parameters = [("q", STORED_SPANS), ("start", &start), ("end", &end)];
         let tempo = self.context.endpoints().await.reader();
         let answer: Value = tempo.json("/api/metrics/query", &parameters).await.unwrap();
         answer["series"][0]["value"]
