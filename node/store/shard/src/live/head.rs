@@ -34,6 +34,7 @@ use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::deferred::DeferredAppend;
 use self::deferred::{BRIEF_WAIT, Queue, off_runtime};
+use self::tail::Filled;
 pub use self::tail::{LiveTable, Tail};
 use crate::error::StaleCatalog;
 use crate::live::span_counter::{SpanCounter, UncountedRows};
@@ -55,6 +56,8 @@ pub struct HeadChunk {
     largest_trace_bytes: AtomicU64,
     largest_trace_spans: AtomicU32,
     table: RwLock<SpanTable>,
+    /// The size of `table` after its last append. Taking a tail blocks appends, so it must not wait for the table.
+    filled: Mutex<Filled>,
     deferred: Queue,
     uncounted: Mutex<UncountedRows>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
@@ -62,7 +65,7 @@ pub struct HeadChunk {
 
 impl HeadChunk {
     fn new(from: LogIndex) -> Self {
-        let table = RwLock::new(SpanTable::new());
+        let table = SpanTable::new();
         Self {
             from,
             to: AtomicU64::new(from.0),
@@ -71,7 +74,8 @@ impl HeadChunk {
             traces: AtomicUsize::new(0),
             largest_trace_bytes: AtomicU64::new(0),
             largest_trace_spans: AtomicU32::new(0),
-            table,
+            filled: Mutex::new(Filled::of(&table)),
+            table: RwLock::new(table),
             deferred: Queue::default(),
             uncounted: Mutex::default(),
             attachment: OnceLock::new(),
@@ -81,6 +85,7 @@ impl HeadChunk {
     /// A chunk outside any head, for a sub-batch whose spans are counted but not stored.
     pub(crate) fn detached(table: SpanTable) -> Self {
         Self {
+            filled: Mutex::new(Filled::of(&table)),
             table: RwLock::new(table),
             ..Self::new(LogIndex(0))
         }
@@ -262,6 +267,7 @@ impl Head {
         if let Some(arrived) = arrived {
             chunk.uncounted.lock().push(rows_before as u32..rows as u32, arrived);
         }
+        *chunk.filled.lock() = Filled::of(table);
         let message_bytes = table.llm_messages().expanded_bytes();
         chunk.message_bytes.store(message_bytes, Ordering::Relaxed);
         let largest = table.largest_trace();

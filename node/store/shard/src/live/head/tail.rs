@@ -7,7 +7,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use model::table::{Extent, Prefix};
-use model::{LogIndex, TimeCoverage};
+use model::{LogIndex, SpanTable, TimeCoverage};
 use seeded_bugs::SeededBug;
 
 use super::HeadChunk;
@@ -22,6 +22,22 @@ pub struct Tail {
     pub chunks: Vec<LiveTable>,
 }
 
+/// A table's extent and times.
+#[derive(Debug, Clone)]
+pub(super) struct Filled {
+    extent: Extent,
+    times: TimeCoverage,
+}
+
+impl Filled {
+    pub(super) fn of(table: &SpanTable) -> Self {
+        Self {
+            extent: table.extent(),
+            times: table.times(),
+        }
+    }
+}
+
 /// The rows that a chunk had when its tail was taken.
 #[derive(Debug, Clone)]
 pub struct LiveTable {
@@ -32,12 +48,11 @@ pub struct LiveTable {
 
 impl LiveTable {
     pub(super) fn new(chunk: &Arc<HeadChunk>) -> Self {
-        // Appends are blocked, so this must not queue behind a writer that waits for a scan.
-        let table = chunk.table.read_recursive();
+        let Filled { extent, times } = chunk.filled.lock().clone();
         Self {
             chunk: Arc::clone(chunk),
-            extent: table.extent(),
-            times: table.times(),
+            extent,
+            times,
         }
     }
 
