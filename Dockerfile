@@ -14,7 +14,7 @@
 # A CA bundle and a package list for scanners; no shell and no libc.
 ARG BASE=gcr.io/distroless/static-debian12
 
-FROM --platform=$BUILDPLATFORM docker.io/library/rust:1.95-bookworm AS build
+FROM --platform=$BUILDPLATFORM docker.io/library/rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv
 WORKDIR /source
 COPY . .

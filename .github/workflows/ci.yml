@@ -11,7 +11,7 @@ concurrency:
   group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 env:
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 jobs:
   plan:
     runs-on: ubuntu-24.04
@@ -47,11 +47,11 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - uses: mamba-org/setup-micromamba@v3
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", cache: false}
+        with: {go-version: "1.27", cache: false}
       - uses: actions/setup-node@v5
-        with: {node-version: "22"}
+        with: {node-version: "26"}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version: "3.15"}
       # The suites run cold, because their caches would displace the gate's.
       - uses: actions/cache@v5
         if: matrix.suite == ''

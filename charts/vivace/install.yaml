@@ -3132,8 +3132,8 @@ spec:
                               type: object
                           type: object
                         topics:
-                          description: 'What it is told of: Incidents, and Errors
-                            that are new, have regressed or came with a release. Default:
+                          description: 'Subscribed topics: Incidents, and Errors that
+                            are new, have regressed or came with a release. Default:
                             Incidents. Change: rolling restart.'
                           items:
                             description: A kind of notifications.

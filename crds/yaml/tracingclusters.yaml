@@ -2323,7 +2323,7 @@ spec:
                               type: object
                           type: object
                         topics:
-                          description: "What it is told of: Incidents, and Errors that are new, have regressed or came with a release. Default: Incidents. Change: rolling restart."
+                          description: "Subscribed topics: Incidents, and Errors that are new, have regressed or came with a release. Default: Incidents. Change: rolling restart."
                           items:
                             description: A kind of notifications.
                             enum:

@@ -203,12 +203,12 @@ impl Tool {
             Self::CoreDns => ("1.8.4", Source::Conda("coredns")),
             Self::Minio => ("2025.01.20.14.49.07", Source::Conda("minio-server")),
             Self::CargoDeny => ("0.19.0", Source::Conda("cargo-deny")),
-            Self::Azurite => ("3.37.0", Source::Npm),
-            Self::OidcProvider => ("9.16.1", Source::Npm),
-            Self::Moto => ("5.2.5", Source::Python(&["moto[s3,server]==5.2.5"])),
+            Self::Azurite => ("3.38.0", Source::Npm),
+            Self::OidcProvider => ("9.17.0", Source::Npm),
+            Self::Moto => ("5.2.7", Source::Python(&["moto[s3,server]==5.2.7"])),
             Self::Readers => (
-                "pyarrow-26.0.1-duckdb-2.0.0",
-                Source::Python(&["pyarrow==26.0.1", "duckdb==2.0.0"]),
+                "pyarrow-27.0.0-duckdb-2.0.1",
+                Source::Python(&["pyarrow==27.0.0", "duckdb==2.0.1"]),
             ),
             Self::PythonSdk => (
                 "1.46.2",

@@ -67,7 +67,7 @@ pub struct NotificationReceiver {
     /// Change: rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opt_in: Option<bool>,
-    /// What it is told of: Incidents, and Errors that are new, have regressed or came with a release. Default: Incidents. Change:
+    /// Subscribed topics: Incidents, and Errors that are new, have regressed or came with a release. Default: Incidents. Change:
     /// rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2), extend("x-kubernetes-list-type" = "set"))]

@@ -26,7 +26,7 @@ impl ServiceProxy {
         let url = format!("http://{}", listener.local_addr()?);
         let pods = Reflector::start(kube, "/api/v1/namespaces/default/pods", selector);
         let task = tokio::spawn(async move {
-            for connection in 0.. {
+            for connection in 0..usize::MAX {
                 let Ok((mut client, _)) = listener.accept().await else {
                     continue;
                 };

@@ -33,7 +33,7 @@ providers:
 /// Builds the main package in `folder` of a module into `bin`. `go install` would refuse a module that has `replace`
 /// directives, so the module becomes the dependency of an empty one.
 pub(super) fn install(dir: &Path, module: &str, version: &str, folder: &str) -> anyhow::Result<()> {
-    let manifest = format!("module vivace.local/program\n\ngo 1.26.0\n\nrequire {module} v{version}\n");
+    let manifest = format!("module vivace.local/program\n\ngo 1.27.0\n\nrequire {module} v{version}\n");
     fs::write(dir.join("go.mod"), manifest)?;
     let package = format!("{module}{folder}");
     let arguments = [
@@ -75,10 +75,8 @@ require github.com/fluxcd/helm-controller v1.7.3
 replace github.com/opencontainers/go-digest => github.com/opencontainers/go-digest v1.0.1-0.20231025023718-d50d2fec9c98
 ";
     fs::write(dir.join("go.mod"), MANIFEST)?;
-    // The toolchain comes from the module proxy, like any module.
     let script = format!(
-        "export GOTOOLCHAIN=go1.27.3
-        mkdir -p bin/crds
+        "mkdir -p bin/crds
         for module in github.com/fluxcd/{{source,kustomize,helm}}-controller; do
           go build -mod=mod -trimpath {NO_DEBUG_INFORMATION} '-ldflags=-s -w' -o bin/ $module
           cp -f \"$(go list -m -f '{{{{.Dir}}}}' $module)\"/config/crd/bases/* bin/crds/

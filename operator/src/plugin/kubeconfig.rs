@@ -65,7 +65,7 @@ fn choose_proxy(config: &mut Config, proxy: &str, no_proxy: &str) -> anyhow::Res
     let is_proxied = Matcher::builder()
         .https(proxy)
         .no(no_proxy)
-        .build()
+        .build_lossy()
         .intercept(&config.cluster_url)
         .is_some();
     let scheme = if proxy.contains("://") { "" } else { "http://" };

@@ -43,6 +43,7 @@ pub(super) fn check_checksums(data: &[u8], sent: &Checksum) -> S3Result<()> {
         crc64nvme: sent.checksum_crc64nvme.is_some().then(Crc64Nvme::new),
         sha1: sent.checksum_sha1.is_some().then(Sha1::new),
         sha256: sent.checksum_sha256.is_some().then(Sha256::new),
+        ..ChecksumHasher::default()
     };
     hasher.update(data);
     let ours = hasher.finalize();

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import './browser.js';
 import { differingValues } from '../page/search/compared_values.js';
 import { asOneSpan } from '../page/search/filters.js';
 import { chartOf, chartQuery, MEASURES, needsField, operandsOf, spansOfSeries } from '../page/search/metrics_query.js';

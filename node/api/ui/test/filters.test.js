@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
 
-import './browser.js';
 import { inEnvironment } from '../page/core/environment.js';
 import { operationIs } from '../page/core/requests.js';
 import { aroundNextCondition, attribute, equals, idIn, onlyFilter, queryOf, seeksWords, withFilter, withoutHints } from '../page/core/traceql.js';

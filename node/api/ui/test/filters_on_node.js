@@ -8,7 +8,6 @@
 
 import assert from 'node:assert/strict';
 
-import './browser.js';
 import { attributeNames, attributeValues } from '../page/components/query_input.js';
 import { fetchJson, fetchTrace } from '../page/core/api_client.js';
 import { loadCounts } from '../page/core/counts.js';

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import './browser.js';
 import { messagesOf } from '../page/agents/messages.js';
 import { fetchJson } from '../page/core/api_client.js';
 import { indentedJson, jsonText, parseJson } from '../page/core/json.js';

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
 
-import './browser.js';
 import { assertLinear } from './work.js';
 
 const { countedCalls } = await import('../page/agents/duplicates.js');

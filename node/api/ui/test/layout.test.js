@@ -4,7 +4,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import './browser.js';
 import { layout } from '../page/map/layout.js';
 
 /**

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import './browser.js';
 import { idOf } from '../page/core/format.js';
 import { follow, HOP_TRACES_MAX, HOPS_MAX, linksOf, rowsBeyond } from '../page/trace/linked_traces.js';
 import { toTrace } from '../page/trace/spans.js';

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import './browser.js';
 import { assertLinear } from './work.js';
 
 const { idIn, placeAt, queryOf, soughtText, splitSymptom, withFilter } = await import('../page/core/traceql.js');

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import './browser.js';
 import { FAILURE } from '../page/core/requests.js';
 import { labelIs, splitSymptom } from '../page/core/traceql.js';
 import { merged } from '../page/map/calls.js';

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 
-import './browser.js';
 import { countedTime, endsOf, ratesOf } from '../page/core/counts.js';
 import { inEnvironment } from '../page/core/environment.js';
 import { shortIds, unhealthyFirst } from '../page/core/requests.js';

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import './browser.js';
 import { sortKey } from '../page/components/tables.js';
 import { hasWords } from '../page/core/errors.js';
 import { Scope } from '../page/core/scope.js';

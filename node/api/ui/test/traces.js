@@ -2,7 +2,6 @@
  * Small traces for the tests: one line per span.
  */
 
-import './browser.js';
 import { toTrace } from '../page/trace/spans.js';
 import { toRows } from '../page/trace/tree.js';
 

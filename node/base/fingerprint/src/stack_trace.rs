@@ -94,7 +94,7 @@ fn thrower(stack_trace: &str) -> Option<&str> {
     let after_panic = stack_trace.rsplit_once("\npanic(").map(|(_, frames)| frames);
     let lines = after_panic.unwrap_or(stack_trace).lines().skip(1);
     let calls = lines.filter_map(|line| match after_panic {
-        Some(_) => Some(line.rsplit_once('(')?.0).filter(|_| !line.starts_with('\t')),
+        Some(_) => (!line.starts_with('\t')).then_some(line.rsplit_once('(')?.0),
         None => Some(line.trim_start().strip_prefix("at ")?.split_once('(')?.0.trim_end()),
     });
     // Java's module and Go's path come before a slash.

@@ -78,7 +78,7 @@ impl Permit {
         let bytes = bytes as u64;
         let budget = self.from.budget;
         let fits = |held: u64| held.checked_add(bytes).filter(|held| *held <= budget);
-        match self.from.held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
+        match self.from.held.try_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
             Ok(_) => {
                 self.bytes += bytes;
                 Ok(())

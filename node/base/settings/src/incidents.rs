@@ -84,7 +84,7 @@ section! {
         /// Further labels of Alertmanager's alerts. They may replace `severity`, `namespace` and `cluster_name`.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         labels: BTreeMap<String, String> = BTreeMap::new(),
-        /// What it is told of: `incidents`, and `errors` that are new, have regressed or came with a release.
+        /// Subscribed topics: `incidents`, and `errors` that are new, have regressed or came with a release.
         #[serde(skip_serializing_if = "is_only_incidents")]
         topics: Vec<Topic> = vec![Topic::Incidents],
         /// Only incidents of these tenants. Empty: of all.

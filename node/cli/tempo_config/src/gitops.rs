@@ -13,7 +13,7 @@ const FLUX_ELSEWHERE: [&str; 4] = [
     "spec.valuesFrom",
     "spec.chart.spec.valuesFiles",
     "spec.chart.spec.valuesFile",
-    // It can patch Tempo's ConfigMap and flags.
+    // A post-renderer can patch Tempo's ConfigMap and flags.
     "spec.postRenderers",
 ];
 const ARGO_ELSEWHERE: [&str; 3] = ["helm.valueFiles", "helm.fileParameters", "plugin"];

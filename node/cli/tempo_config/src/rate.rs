@@ -11,7 +11,7 @@ use crate::draft::Translator;
 use crate::keys::{Keys, Outcome, join};
 use crate::yaml::is_empty;
 
-/// That of Tempo 3, and of Vivace with multitenancy. Tempo 2 has half of it.
+/// The default rate limit of Tempo 3, and of Vivace with multitenancy. Tempo 2 has half of it.
 const DEFAULT_RATE: ByteSize = ByteSize::mb(30);
 /// The chart's default.
 const AUTOSCALED_MAX: u64 = 3;

@@ -171,7 +171,7 @@ pub mod v2 {
                 symbol.cloned().unwrap_or_default()
             };
             let labels = |refs: &[u32]| {
-                let pairs = refs.chunks_exact(2);
+                let pairs = refs.as_chunks::<2>().0.iter();
                 pairs
                     .map(|pair| super::Label {
                         name: pair.first().map(text).unwrap_or_default(),

@@ -256,7 +256,7 @@ impl Answer {
                 details
                     .statement
                     .map(|statement| format!("; the statement is {statement}")),
-                Some(format!("; {}", details.inputs_text)).filter(|_| !details.inputs.is_empty()),
+                (!details.inputs.is_empty()).then(|| format!("; {}", details.inputs_text)),
             ];
             let more = String::from_iter(more.into_iter().flatten());
             let Outcome { message, .. } = &mut self.result;

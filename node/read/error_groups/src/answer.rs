@@ -127,7 +127,7 @@ pub struct Listing {
     /// The number of groups with a wanted status, before the limit.
     pub group_count: usize,
     pub status_counts: StatusCounts,
-    /// Those that have failed the most requests first, and then the most frequent.
+    /// Sorted by failed requests, then by count, descending.
     pub groups: Vec<Group>,
 }
 

@@ -1,6 +1,6 @@
 //! Decides whether a release has brought an error. All times are unix nanoseconds.
 //!
-//! It has if two things hold. Earlier releases have served so much without the error that chance does not explain it. And the error
+//! Two conditions must hold. Earlier releases have served so much without the error that chance does not explain it. And the error
 //! began with the release, unlike an outage that merely follows it.
 
 use crate::NANOS;

@@ -309,7 +309,7 @@ fn groups_of(requests: &[Request]) -> Vec<Members> {
         let usual_gap = (last - first) / release.requests.len() as u64;
         let has_run_before = first - earliest <= usual_gap.saturating_mul(GAPS_MAX);
         (
-            Some(first).filter(|_| !has_run_before),
+            (!has_run_before).then_some(first),
             comparison::pods::version_numbers(&release.name),
         )
     });

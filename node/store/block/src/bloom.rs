@@ -72,7 +72,9 @@ pub fn may_contain(filter: &[u8], hash: u64) -> bool {
     }
     let at = offset_of(hash, filter.len());
     filter[at..at + BLOCK_BYTES]
-        .chunks_exact(4)
+        .as_chunks::<4>()
+        .0
+        .iter()
         .zip(masks(hash))
-        .all(|(word, mask)| u32::from_le_bytes([word[0], word[1], word[2], word[3]]) & mask != 0)
+        .all(|(word, mask)| u32::from_le_bytes(*word) & mask != 0)
 }

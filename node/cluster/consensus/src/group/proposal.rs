@@ -40,7 +40,7 @@ impl Budget {
         let grow = |taken: usize| taken.checked_add(bytes).filter(|taken| *taken <= self.bytes_max);
         match self
             .in_flight_bytes
-            .fetch_update(Ordering::AcqRel, Ordering::Relaxed, grow)
+            .try_update(Ordering::AcqRel, Ordering::Relaxed, grow)
         {
             Ok(_) => Ok(Reservation {
                 budget: self.clone(),

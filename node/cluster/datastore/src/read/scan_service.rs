@@ -98,6 +98,10 @@ impl Reader {
     /// The tails that a request names, and the blocks below them.
     ///
     /// Errors: the response to a request that this node cannot serve.
+    #[expect(
+        clippy::result_large_err,
+        reason = "the error is the response, and is made once for a request"
+    )]
     async fn snapshot_as_leader(&self, query: &ScanQuery, request: &Tails) -> Result<Snapshot, LiveScanResponse> {
         let (hidden, gap) = self
             .hidden(&query.tenant, &query.hidden)

@@ -386,7 +386,7 @@ fn word_end(text: &[u8], is_end: impl Fn(&[u8]) -> bool) -> usize {
 
 /// The length of a value without the punctuation of the text around it.
 fn without_closers(value: &[u8]) -> usize {
-    let opened = [b'(', b'[', b'{'].map(|open| value.contains(&open));
+    let opened = (*b"([{").map(|open| value.contains(&open));
     let is_outside = |byte: &&u8| {
         b",;`".contains(byte)
             || b")]}"

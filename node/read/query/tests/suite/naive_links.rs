@@ -73,7 +73,7 @@ impl Trace {
         let keys = lists.chain(span.links.iter().map(|link| &link.attributes)).flatten();
         let scopes = scope.map_or(PRECEDENCE.to_vec(), |scope| vec![scope]);
         let attributes = keys.flat_map(|(key, _)| scopes.iter().map(|scope| Field::attribute(Some(*scope), key)));
-        let message = Some(Intrinsic::StatusMessage).filter(|_| !span.message.is_empty());
+        let message = (!span.message.is_empty()).then_some(Intrinsic::StatusMessage);
         let texts = [Intrinsic::Name, Intrinsic::EventName].into_iter().chain(message);
         let mut fields = attributes.chain(texts.filter(|_| scope.is_none()).map(Field::intrinsic));
         fields.any(|field| {

@@ -115,7 +115,7 @@ impl Clustering {
     ) -> Result<()> {
         self.file.seek(SeekFrom::Start(self.file_bytes))?;
         for piece in piece::divide(spans, partition_of)? {
-            let stored = lz4_flex::compress_prepend_size(&piece.bytes);
+            let stored = lz4_flex::block::compress_prepend_size(&piece.bytes);
             self.file.write_all(&stored)?;
             partitions[piece.partition].push(Spilled {
                 offset: self.file_bytes,
@@ -157,7 +157,7 @@ impl Clustering {
             self.file.read_exact(&mut stored)?;
             Some(stored)
                 .filter(|stored| crc32(stored) == piece.crc)
-                .and_then(|stored| lz4_flex::decompress_size_prepended(&stored).ok())
+                .and_then(|stored| lz4_flex::block::decompress_size_prepended(&stored).ok())
                 .and_then(|bytes| gathered.add(&bytes, &piece.owners))
                 .ok_or_else(|| io::Error::other("the spill file of a merge is corrupt"))?;
         }

@@ -140,8 +140,6 @@ impl LiveTails {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]

@@ -134,7 +134,7 @@ impl Backup {
 /// On the ring's leader, keeps the copy of the records in the bucket current, young and present.
 pub(in crate::storage) async fn back_up(ring: Arc<RingClient>, store: Store) {
     let mut uploaded: Option<(u64, Instant)> = None;
-    for round in 0_u64.. {
+    for round in 0..u64::MAX {
         sleep(POLL).await;
         let version = ring.ring_view().state.tenants_version;
         if version == 0 || !ring.group().is_leader() {

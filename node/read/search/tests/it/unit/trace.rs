@@ -11,7 +11,7 @@ fn spans_that_alternate_between_resources_are_sent_with_each_resource_once() {
         spans: SpanTable::new(),
         ..WholeTrace::default()
     };
-    let resources = [b'a', b'b'].map(|letter| whole.spans.intern_resource(None, &[letter; 100_000]));
+    let resources = (*b"ab").map(|letter| whole.spans.intern_resource(None, &[letter; 100_000]));
     let scope = whole.spans.intern_scope(None, b"");
     for number in 1..=100_u64 {
         let mut span = Vec::new();
