@@ -27,6 +27,7 @@ const BLOCK: usize = 512;
 pub struct Image {
     pub name: String,
     entrypoint: String,
+    environment: Vec<String>,
     executable: Executable,
     files: BTreeMap<String, PathBuf>,
 }
@@ -44,14 +45,18 @@ impl Image {
             files.insert(AUTHORITIES.to_owned(), PathBuf::from(AUTHORITIES));
         }
         let executable = Executable::read(program).with_context(|| program.display().to_string())?;
-        if executable.is_dynamic {
-            for library in libraries(program)? {
-                files.insert(library.clone(), std::fs::canonicalize(&library)?);
-            }
+        let libraries = if executable.is_dynamic {
+            libraries(program)?
+        } else {
+            Vec::new()
+        };
+        for library in &libraries {
+            files.insert(library.clone(), std::fs::canonicalize(library)?);
         }
         Ok(Self {
             name: name.to_owned(),
             entrypoint,
+            environment: Vec::from_iter(library_path(&libraries)),
             executable,
             files,
         })
@@ -73,7 +78,7 @@ impl Image {
         let config = json!({
             "architecture": architecture,
             "os": "linux",
-            "config": {"Entrypoint": [self.entrypoint], "User": USER},
+            "config": {"Entrypoint": [self.entrypoint], "Env": self.environment, "User": USER},
             "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]},
         })
         .to_string()
@@ -203,6 +208,13 @@ fn libraries(program: &Path) -> anyhow::Result<Vec<String>> {
     Ok(output.lines().filter_map(library).map(str::to_owned).collect())
 }
 
+/// The variable that names the libraries' folders, because the image lacks the host's `ld.so.cache`.
+fn library_path(libraries: &[String]) -> Option<String> {
+    let folders = libraries.iter().filter_map(|path| Some(path.rsplit_once('/')?.0));
+    let folders = Vec::from_iter(BTreeSet::from_iter(folders));
+    (!folders.is_empty()).then(|| format!("LD_LIBRARY_PATH={}", folders.join(":")))
+}
+
 /// The path in a line of ldd: `name => path (address)` or `path (address)`.
 fn library(line: &str) -> Option<&str> {
     let path = line.split_once("=>").map_or(line, |(_, path)| path).trim();
@@ -264,6 +276,13 @@ mod tests {
         ] {
             assert_eq!(library(line), wanted, "{line}");
         }
+    }
+
+    #[test]
+    fn the_loader_is_told_the_folder_of_each_library() {
+        let libraries = ["/opt/gcc/lib/libgcc_s.so.1", "/lib/libc.so.6", "/lib/libm.so.6"].map(str::to_owned);
+        assert_eq!(library_path(&libraries).unwrap(), "LD_LIBRARY_PATH=/lib:/opt/gcc/lib");
+        assert_eq!(library_path(&[]), None);
     }
 
     #[test]
