@@ -323,6 +323,7 @@ impl Settings {
                 GoogleCloudStorageBuilder::new()
                     .with_service_account_key(service_account(endpoint))
                     .with_bucket_name(bucket)
+                    .with_disable_bulk_delete(true)
                     .with_client_options(ClientOptions::new().with_allow_http(true))
                     .build()?,
             ),

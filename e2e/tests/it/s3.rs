@@ -206,16 +206,18 @@ async fn checksums_are_checked() {
 
 /// Sends a presigned PUT with the given checksum and returns the status.
 async fn put_with_crc32c(server: &S3Server, key: &str, body: &'static str, crc32c: &str) -> u16 {
-    use object_store::signer::Signer as _;
+    use object_store::signer::{SignedUrlOptions, Signer as _};
     let client = build(server.client());
+    let header = http::HeaderName::from_static("x-amz-checksum-crc32c");
+    let options = SignedUrlOptions::new().with_signed_header(header.clone(), crc32c.parse().unwrap());
     let url = client
-        .signed_url(http::Method::PUT, &Path::from(key), Duration::from_secs(60))
+        .signed_url_opts(http::Method::PUT, &Path::from(key), Duration::from_secs(60), &options)
         .await
         .unwrap();
     let put = vivace_e2e::client::http_client()
         .unwrap()
         .put(url)
-        .header("x-amz-checksum-crc32c", crc32c)
+        .header(header, crc32c)
         .body(body);
     put.send().await.unwrap().status().as_u16()
 }

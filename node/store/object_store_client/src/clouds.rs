@@ -148,6 +148,8 @@ pub(super) fn gcs(
     let allow_http = url.is_some_and(|url| url.starts_with("http://"));
     builder = builder
         .with_bucket_name(&gcs.bucket)
+        // Objects are deleted one by one, and a batch would hide the status of a refusal.
+        .with_disable_bulk_delete(true)
         .with_client_options(client(storage, allow_http)?)
         .with_http_connector(throttling::Connector::new(storage))
         .with_retry(retry(storage));

@@ -110,7 +110,7 @@ fn kinds_are_named_in_any_letter_case() {
         assert_eq!(problems(text), expected, "{text}");
     }
     let unknown = problems("storage: {type: swift}");
-    let expected = "storage.type: unknown variant `swift`, expected one of Filesystem, S3, GCS, Azure";
+    let expected = "storage.type: unknown variant `swift`, expected one of `Filesystem`, `S3`, `GCS`, `Azure`";
     assert!(unknown.starts_with(expected), "{unknown}");
 }
 
@@ -189,7 +189,7 @@ fn parse_errors_name_the_field() {
     for (text, start) in [
         (
             "flush: {tail_size: 1MiB}",
-            "flush.tail_size: unknown field `tail_size`, expected one of tail_bytes, tail_age at line 1",
+            "flush.tail_size: unknown field `tail_size`, expected `tail_bytes` or `tail_age` at line 1",
         ),
         ("nonsense: 1", "nonsense: unknown field"),
         (

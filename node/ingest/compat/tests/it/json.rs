@@ -32,7 +32,8 @@ fn json_in_strings_stays_text() {
     let trace_id = "1-6553f100-000102030405060708090a0b";
     for member in ["name", "origin", "annotations"] {
         let segment = format!(r#"{{"id":"a","trace_id":"{trace_id}","start_time":1,"end_time":2,"{member}":{text}}}"#);
-        assert_eq!(xray::from_document(&segment, 1 << 20).unwrap().skipped, []);
+        let refusal = xray::from_document(&segment, 1 << 20).unwrap_err();
+        assert!(refusal.to_string().contains("unsupported nesting"), "{refusal}");
     }
 }
 
