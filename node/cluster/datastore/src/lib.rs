@@ -28,7 +28,7 @@
 //! | ring clock, catalog notifications, corruption check of the ring's log | nothing | open | stop token |
 //! | remote write of span metrics ([`remote_write`]), and one task per receiver | series, requests | open; receiver is configured | stop token; receiver is removed from the settings |
 //! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
-//! | checks of the prefix's owner; following, recording and backing up of [`storage::policies`] and [`storage::stored_access`] | nothing | open | stop token |
+//! | checks of the prefix's owner; following, recording and backing up of [`storage::policies`] and `storage::stored_access` | nothing | open | stop token |
 //! | the schedule of [`storage::backups`] | two parts of each object that it copies | open, with `backup` | stop token |
 //! | detection of [`incidents`], one task per receiver of notifications, and the check of those | the journals | open | stop token |
 //! | merges, repairs, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
