@@ -92,7 +92,7 @@ pub enum Settlement {
     Pending,
     /// Any traces that the block still lists are there to stay.
     Settled,
-    /// The block has only split traces. `holders` had other parts of them when it was written, and are no seams.
+    /// The block has only split traces. `holders` had other parts of them when it was written. A seam that was made of seams names no seam.
     Seam { holders: Vec<BlockId> },
 }
 

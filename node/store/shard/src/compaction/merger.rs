@@ -392,7 +392,13 @@ impl Merger {
             (section.traces, section.totals.min_start) = (Some(Default::default()), u64::MAX);
         }
         let mut extent = BlockExtent::merged(job.inputs.iter().map(|input| &**input));
-        let holders = shared.holders.iter().filter(|(holder, _)| !holder.is_seam());
+        // Another seam may be in a merge that has not seen these inputs. Seams that are made of seams name none, or two would have each
+        // other written again for ever.
+        let is_first = !job.inputs.iter().any(|input| input.is_seam());
+        let holders = shared
+            .holders
+            .iter()
+            .filter(|(holder, _)| is_first || !holder.is_seam());
         extent.settlement = match role {
             Role::Main if !job.settles => Settlement::Pending,
             Role::Main => Settlement::Settled,

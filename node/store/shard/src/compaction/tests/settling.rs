@@ -134,7 +134,7 @@ enum Event {
     /// Claims the next job and writes its result.
     Write,
     /// Commits one of the written results.
-    Commit(prop::sample::Index),
+    Commit(usize),
     /// The tenant stops counting as sending.
     Pause,
 }
@@ -144,7 +144,7 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         3 => flush.prop_map(|(is_late, is_large, shared)| Event::Flush { is_late, is_large, shared }),
         3 => Just(Event::Write),
-        2 => any::<prop::sample::Index>().prop_map(Event::Commit),
+        2 => any::<usize>().prop_map(Event::Commit),
         1 => Just(Event::Pause),
     ]
 }
@@ -202,7 +202,7 @@ async fn settle_beside(events: Vec<Event>) {
                 }
             }
             Event::Commit(index) if !written.is_empty() => {
-                let (claim, output) = written.remove(index.index(written.len()));
+                let (claim, output) = written.remove(index % written.len());
                 compactor.merge(claim, &output).await.unwrap();
             }
             Event::Commit(_) => {}
@@ -217,6 +217,27 @@ async fn settle_beside(events: Vec<Event>) {
     check_splits(&fixture, &tenant("a")).await;
     let view = fixture.view();
     assert!(!view.blocks().any(|record| record.lists_traces()), "{view:?}");
+}
+
+#[tokio::test]
+async fn a_new_seam_follows_a_seam_whose_merge_has_not_seen_it() {
+    let flush = |is_first| Event::Flush {
+        is_late: is_first,
+        is_large: is_first,
+        shared: vec![1],
+    };
+    let (write, commit) = (|| Event::Write, || Event::Commit(0));
+    let first_seams = [
+        flush(true),
+        flush(false),
+        write(),
+        commit(),
+        Event::Pause,
+        write(),
+        commit(),
+    ];
+    let overlapping = [write(), flush(false), write()];
+    settle_beside(first_seams.into_iter().chain(overlapping).collect()).await;
 }
 
 proptest! {
