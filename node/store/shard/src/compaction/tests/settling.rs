@@ -226,7 +226,8 @@ async fn a_new_seam_follows_a_seam_whose_merge_has_not_seen_it() {
         is_large: is_first,
         shared: vec![1],
     };
-    let (write, commit) = (|| Event::Write, || Event::Commit(0));
+    let write = || Event::Write;
+    let commit = || Event::Commit(0);
     let first_seams = [
         flush(true),
         flush(false),
