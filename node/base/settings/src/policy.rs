@@ -4,7 +4,7 @@
 //! they leave it *unstated*: the tenant has no entry, or a name stands without a value ([`Emptied`]).
 //!
 //! Invariant: where a field is unstated, the limits in effect delete no sooner and redact no less than both the stored
-//! policy and the settings. Out of scope: storing policies (`datastore::storage::policies`).
+//! policy and the settings, and an unfinished erasure counts as lost. Out of scope: storing policies (`datastore::storage::policies`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +31,9 @@ pub struct Policy {
     pub has_keep: bool,
     pub keep_percent: Option<f64>,
     pub redact: Vec<RedactRule>,
+    /// Whether spans that `erase` matches may still be stored.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_erasing: bool,
     /// From `limits.tenant_holders`. An entry of the tenant without a holder ends the stored one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder: Option<String>,
@@ -46,6 +49,7 @@ impl Policy {
                 has_keep: !own.keep.is_empty(),
                 keep_percent: own.keep_percent.filter(|percent| *percent > 0.0),
                 redact: own.redact.clone(),
+                is_erasing: !own.erase.is_empty(),
                 ..Self::default()
             };
         };
@@ -56,6 +60,7 @@ impl Policy {
             has_keep: own.keep.as_ref().is_some_and(|keep| !keep.is_empty()),
             keep_percent: own.keep_percent.flatten(),
             redact: own.redact.clone().unwrap_or_default(),
+            is_erasing: own.erase.as_ref().is_some_and(|erase| !erase.is_empty()),
             holder: None,
         })
     }
@@ -71,7 +76,7 @@ impl Policy {
         }
         take!(
             retention: "retention", retention_bytes_max: "retention_bytes_max", thin_after: "thin_after", has_keep: "keep",
-            keep_percent: "keep_percent", redact: "redact", holder: "holder"
+            keep_percent: "keep_percent", redact: "redact", is_erasing: "erase", holder: "holder"
         );
         self
     }
@@ -185,13 +190,14 @@ impl Written {
         has_entry && !self.emptied.0.contains_key(scope)
     }
 
-    /// The policies that succeed `stored`, without empty ones.
-    pub fn policies(&self, stored: &Policies) -> Policies {
+    /// The policies that succeed `stored`, without empty ones. `is_erased` tells whether a scope's written `erase` is done.
+    pub fn policies(&self, stored: &Policies, is_erased: impl Fn(&Scope) -> bool) -> Policies {
         let holders = &self.limits.tenant_holders;
         let tenants = self.limits.tenants.keys().chain(holders.keys()).cloned().map(Some);
         let scopes: BTreeSet<Scope> = tenants.chain([None]).chain(stored.keys().cloned()).collect();
         let policies = scopes.into_iter().filter_map(|scope| {
             let mut policy = Policy::written(&self.limits, &scope);
+            policy.is_erasing = policy.is_erasing && !is_erased(&scope);
             if let Some(stored) = stored.get(&scope) {
                 policy = policy.or_stored(stored, |field| self.is_unstated(&scope, field));
             }
@@ -201,6 +207,14 @@ impl Written {
             (policy != Policy::default()).then_some((scope, policy))
         });
         policies.collect()
+    }
+
+    /// The scopes whose `erase` has become unstated before it was done. Their matches cannot be told from other traces.
+    pub fn lost_erasures(&self, stored: &Policies) -> BTreeSet<Scope> {
+        let lost = stored
+            .iter()
+            .filter(|(scope, policy)| policy.is_erasing && self.is_unstated(scope, "erase"));
+        lost.map(|(scope, _)| scope.clone()).collect()
     }
 
     /// The limits in effect, and the scopes in which `stored` overrides the settings.

@@ -16,6 +16,7 @@ use crate::redactors::Hashing;
 
 const NOTICE: &str = "policy";
 const HELD_NOTICE: &str = "unreadable policy";
+const LOST_NOTICE: &str = "lost erasure";
 
 /// The cluster's records about its stored spans.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -81,11 +82,24 @@ impl LimitSources {
     pub fn written(&self) -> Arc<Written> {
         self.written.load_full()
     }
+
+    /// Whether the stored policies have an unfinished erasure whose queries are in effect.
+    pub fn has_stored_erasure(&self) -> bool {
+        let others = self.others.lock();
+        let policies = &others.stored.policies;
+        let lost = self.written().lost_erasures(policies);
+        policies
+            .iter()
+            .any(|(scope, policy)| policy.is_erasing && !lost.contains(scope))
+    }
 }
 
-/// The policies that succeed `stored`, as they may be stored.
-pub fn to_store(written: &Written, stored: &Policies) -> Policies {
-    let mut policies = written.policies(stored);
+/// The policies that succeed `stored`, as they may be stored. `erasing` has the tenants whose erasure is not done.
+pub fn to_store(written: &Written, stored: &Policies, erasing: &BTreeSet<String>) -> Policies {
+    let mut policies = written.policies(stored, |scope| match scope {
+        Some(tenant) => !erasing.contains(tenant),
+        None => erasing.is_empty(),
+    });
     for policy in policies.values_mut() {
         policy.redact = redaction::without_secrets(&policy.redact);
     }
@@ -127,12 +141,16 @@ impl NodeContext {
         } = others.stored.in_effect(written);
         self.redaction
             .configure(&limits, &others.stored.hashing, &held, others.is_file_unreadable);
-        if limits != **self.limits.load() {
-            self.limits.store(Arc::new(limits));
-        }
+        let lost = written.lost_erasures(&others.stored.policies);
+        let lost_notice = lost_notice(&Vec::from_iter(lost.iter().cloned()));
+        let limits = Some(self.limits.load_full())
+            .filter(|former| **former == limits)
+            .unwrap_or_else(|| Arc::new(limits));
+        self.erasures.set_lost(lost, limits, |limits| self.limits.store(limits));
         for (subject, notice) in [
             (NOTICE, overridden_notice(&overridden)),
             (HELD_NOTICE, held_notice(&held)),
+            (LOST_NOTICE, lost_notice),
         ] {
             if notice != self.notices.of(subject, 0) {
                 notice.iter().for_each(|notice| tracing::warn!("{notice}"));
@@ -168,5 +186,13 @@ fn held_notice(held: &[Scope]) -> Option<String> {
     Some(format!(
         "the stored policy of {place} cannot be read, so its spans are not deleted and its senders get 503.{others} \
          Write its retention and redaction there or in its TracingTenant, or {{}} for the defaults"
+    ))
+}
+
+fn lost_notice(lost: &[Scope]) -> Option<String> {
+    let (place, others) = first_of(lost)?;
+    Some(format!(
+        "{place}.erase is missing or has no value, but its erasure is not done, so readers get 503.{others} \
+         Write its queries again, or [] to end the erasure"
     ))
 }

@@ -365,7 +365,7 @@ impl SpanCounter for ShardCounter {
         };
         let mut notes = TableCache::default();
         let hiding = self.counters.erasures.hiding(tenant, &self.counters.limits.load());
-        let has_rules = !hiding.rules.is_empty();
+        let has_rules = hiding.is_lost || !hiding.rules.is_empty();
         let with_hashes = |rule: &str| Some(self.counters.redactors.query(tenant, rule, Purpose::Erase).ok()?.text);
         let redaction = has_rules
             .then(|| Redaction::new(&chunk.table(), &hiding, with_hashes))

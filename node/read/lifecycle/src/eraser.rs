@@ -187,8 +187,11 @@ impl Eraser {
         *self.queue.lock() = round.queue;
         self.erasures.0.lock().bucket = bucket;
         let is_withdrawn = |tenant: &TenantId, cause: Cause| {
-            let queries = limits.erase_rules(tenant.as_str());
-            matches!(cause, Cause::Erased { .. }) && queries.iter().all(|query| tombstones::erased_by(query) != cause)
+            if !matches!(cause, Cause::Erased { .. }) || self.erasures.loss(tenant).is_some() {
+                return false;
+            }
+            let queries = host.limits().erase_rules(tenant.as_str());
+            queries.iter().all(|query| tombstones::erased_by(query) != cause)
         };
         if let Err(error) = tombstones::remove(host.catalog(), is_withdrawn).await {
             tracing::warn!("erasure: obsolete tombstones stay: {}", chain(&error));

@@ -2,6 +2,9 @@
 //!
 //! The scanner writes the findings, the eraser the state of the bucket, and `datastore` the state of the log. Queries
 //! and `/status` read them.
+//!
+//! Queries of `erase` are not stored, because they may spell the secret. If a slip in the settings takes them away before they are done,
+//! the erasure is *lost*: any trace may be a match, so none is shown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +15,7 @@ use parking_lot::Mutex;
 use search::snapshot::Snapshot;
 use serde::{Deserialize, Serialize};
 use settings::LimitSettings;
+use settings::policy::Scope;
 
 /// The log is wiped this often while there is an `erase`, since a node may hold a match that it never saw.
 const WIPE_INTERVAL: Duration = Duration::from_secs(15 * 60);
@@ -20,6 +24,8 @@ const WIPE_INTERVAL: Duration = Duration::from_secs(15 * 60);
 const WIPE_VALID_FOR: Duration = Duration::from_secs(45 * 60);
 
 const NOT_SEARCHED: &str = "not all spans have been searched yet";
+const LOST: &str = "the queries of erase were lost from the settings before they were done, so no trace is shown. \
+    Write them again, or `erase: []` to end the erasure";
 
 /// The result of one tenant's `erase` so far.
 #[derive(Debug, Clone, Default)]
@@ -67,6 +73,8 @@ pub struct Hiding {
     pub rules: Vec<String>,
     /// The warning for the answer, if other traces may match too.
     pub gap: Option<String>,
+    /// Whether the erasure is lost, so that any trace may match.
+    pub is_lost: bool,
 }
 
 impl Hiding {
@@ -75,6 +83,7 @@ impl Hiding {
             traces: Arc::clone(&findings.traces),
             rules: findings.queries.clone(),
             gap: incomplete.map(|reason| format!("traces that are to be erased may be shown: {reason}")),
+            is_lost: false,
         }
     }
 }
@@ -84,14 +93,21 @@ pub struct Erasures(pub(crate) Mutex<State>);
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// The limits with which the node started.
+    /// The limits with which the node started, or which last ended a loss.
     at_start: Arc<LimitSettings>,
+    lost: BTreeSet<Scope>,
     pub(crate) findings: BTreeMap<TenantId, Arc<Findings>>,
     /// On the leader: the epoch that was checked, and why the bucket is not clean.
     pub(crate) bucket: BTreeMap<TenantId, (u64, Option<String>)>,
     /// When the last finished wipe of the log began.
     wiped_from: Option<Duration>,
     wipe_problem: Option<String>,
+}
+
+impl State {
+    fn is_lost(&self, tenant: &TenantId) -> bool {
+        !self.lost.is_empty() && (self.lost.contains(&None) || self.lost.contains(&Some(tenant.to_string())))
+    }
 }
 
 /// A node's part of the condition `Erased`.
@@ -122,6 +138,26 @@ impl Erasures {
             at_start,
             ..State::default()
         }))
+    }
+
+    /// Sets the scopes whose erasure is lost under new `limits`, and at the same moment calls `publish` with those.
+    pub fn set_lost(
+        &self,
+        lost: BTreeSet<Scope>,
+        limits: Arc<LimitSettings>,
+        publish: impl FnOnce(Arc<LimitSettings>),
+    ) {
+        let mut state = self.0.lock();
+        if !state.lost.is_subset(&lost) {
+            state.at_start = Arc::clone(&limits);
+        }
+        state.lost = lost;
+        publish(limits);
+    }
+
+    /// Why nothing of the tenant may be shown. A reader asks before and after it loads the limits.
+    pub fn loss(&self, tenant: &TenantId) -> Option<&'static str> {
+        self.0.lock().is_lost(tenant).then_some(LOST)
     }
 
     /// Whether a query for the spans from this time on has to wait. Other nodes, and this one before its start, already
@@ -166,9 +202,13 @@ impl Erasures {
 
     /// The first half of [`Erasures::hide`], for a snapshot that other nodes help to take.
     pub fn hiding(&self, tenant: &TenantId, limits: &LimitSettings) -> Hiding {
-        let queries = limits.erase_rules(tenant.as_str());
-        if queries.is_empty() {
-            return Hiding::default();
+        let (queries, loss) = (limits.erase_rules(tenant.as_str()), self.loss(tenant));
+        if queries.is_empty() || loss.is_some() {
+            return Hiding {
+                gap: loss.map(str::to_owned),
+                is_lost: loss.is_some(),
+                ..Hiding::default()
+            };
         }
         let findings = self.0.lock().findings.get(tenant).cloned().unwrap_or_default();
         let hiding = Hiding::of(&findings, incomplete(Some(&findings), &queries));
@@ -196,7 +236,7 @@ impl Erasures {
     }
 
     /// The tenants that have an `erase`, among the `stored` tenants, the tenants named in the limits, and the tenants
-    /// that already have findings.
+    /// that already have findings. Those with a lost erasure are left out, so that their search begins anew.
     pub fn tenants(&self, limits: &LimitSettings, stored: impl FnOnce() -> Vec<TenantId>) -> BTreeSet<TenantId> {
         let erases = |tenant: &str| !limits.erase_rules(tenant).is_empty();
         let named = limits.tenants.keys().filter(|tenant| erases(tenant));
@@ -207,7 +247,18 @@ impl Erasures {
             tenants.extend(self.0.lock().findings.keys().cloned());
             tenants.retain(|tenant| erases(tenant.as_str()));
         }
+        let state = self.0.lock();
+        tenants.retain(|tenant| !state.is_lost(tenant));
         tenants
+    }
+
+    /// The `stored` tenants whose erasure is lost, as entries of [`ErasureStatus::pending`].
+    pub fn losses(&self, stored: impl FnOnce() -> Vec<TenantId>) -> BTreeMap<String, String> {
+        if self.0.lock().lost.is_empty() {
+            return BTreeMap::new();
+        }
+        let entry = |tenant: TenantId| Some((tenant.to_string(), self.loss(&tenant)?.to_owned()));
+        stored().into_iter().filter_map(entry).collect()
     }
 
     /// Whether the log should be wiped now: regularly, and once matches have stopped for `quiet`.

@@ -18,6 +18,7 @@
 //! - Thinning changes no count of a summary, but drops the names that no kept span has. Erased spans leave the summary of a
 //!   block that is not thinned.
 //! - Erasure is reported as done only when no object and no log holds a matched span.
+//! - An erasure whose queries are lost before that shows nothing and deletes nothing, and keeps its tombstones.
 //!
 //! Out of scope: deleting blocks past their retention (`shard::deletion::retention`), timers and the log's files (`datastore`).
 

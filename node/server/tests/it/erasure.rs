@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::Clock;
 use process::clock::SystemClock;
 use serde_json::{Value, json};
+use settings::policy::Written;
 
 use crate::cluster::{self, LIVE, Member, Shape, until};
 use crate::live_limits::now_unix_nanos;
@@ -47,6 +48,53 @@ async fn no_route_shows_a_match_from_the_first_answer_after_a_start_and_span_met
     post(&node, "/v1/traces", &[leaking(3), span(4, 1, now_unix_nanos())]).await;
     let page = node.wait_for_text("/metrics/spans", r#"span_name="<erased>""#).await;
     assert!(!page.contains(SECRET) && page.contains(r#"span_name="s1""#), "{page}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erasure_that_loses_its_rule_shows_nothing_until_it_is_written_again_or_ended() {
+    let folder = tempfile::tempdir().unwrap();
+    let metrics = "span_metrics: {interval: 1s, defaults: {processors: [span-metrics]}}";
+    let with_entry = |entry: &str| format!("{metrics}\nlimits: {{tenants: {{single-tenant: {entry}}}}}");
+    let with_rule = with_entry(r#"{erase: ['{ span.db.password = "hunter2" }']}"#);
+    let node = start_with(folder.path(), &with_rule).await;
+    post(&node, "/v1/traces", &[leaking(1), span(2, 1, now_unix_nanos())]).await;
+    until("the erasure is stored", async || {
+        node.context.limit_sources.has_stored_erasure()
+    })
+    .await;
+    node.stop().await;
+
+    let node = start_with(folder.path(), metrics).await;
+    for path in [
+        "/api/v2/traces/1",
+        "/api/search?q=%7B%7D",
+        "/api/v2/search/tag/name/values",
+        "/api/incidents",
+    ] {
+        let answer = strict::get(format!("http://{}{path}", node.http)).await.unwrap();
+        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        assert!(status == 503 && text.contains("`erase: []`"), "{path}: {status} {text}");
+    }
+    post(&node, "/v1/traces", &[leaking(3)]).await;
+    let page = node.wait_for_text("/metrics/spans", r#"span_name="<erased>""#).await;
+    assert!(!page.contains(SECRET), "{page}");
+    node.wait_for_text("/status/erasure", "were lost").await;
+    node.wait_for_text("/status", "limits.tenants.single-tenant.erase")
+        .await;
+
+    let write = |settings: &str| {
+        let limits = settings::parse(settings).unwrap().limits;
+        node.context.set_limits(Written {
+            limits,
+            ..Written::default()
+        });
+    };
+    write(&with_rule);
+    let page = node.page("/api/search?q=%7B%7D").await;
+    assert!(page.contains("s1") && !page.contains(SECRET), "{page}");
+    write(&with_entry("{erase: []}"));
+    node.wait_for_text("/api/v2/traces/1", SECRET).await;
     node.stop().await;
 }
 
@@ -154,5 +202,51 @@ async fn an_import_announces_thinning_and_refuses_the_spans_that_it_may_have_dro
         (&again["stored"], &again["duplicates"], &again["rejected"]),
         (&json!(1), &json!(kept), &json!({"already_thinned": 100 - kept}))
     );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn an_erasure_that_is_reported_as_done_no_longer_needs_its_rule() {
+    let (folder, bucket) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let shape = Shape {
+        limits: ", erase: ['{ span.db.password != nil }']",
+        retention_interval: "1s",
+        ..LIVE
+    };
+    let clock = Arc::<SkippingClock>::default();
+    let node = cluster::start_with_clock(
+        Arc::clone(&clock) as _,
+        folder,
+        bucket.path(),
+        &[],
+        "127.0.0.1:0",
+        shape,
+    )
+    .await;
+    let is_unfinished = || {
+        let ring = node.observer.ring();
+        let mut records = ring.state.tenants.values();
+        records.any(|record| String::from_utf8_lossy(&record.settings).contains("is_erasing"))
+    };
+    until("the erasure waits", async || {
+        is_unfinished() && status(&node).await.to_string().contains("waiting an hour")
+    })
+    .await;
+    for trace in [1, 2] {
+        clock.skipped_nanos.fetch_add(35 * 60_000_000_000, Ordering::SeqCst);
+        // A command advances the ring's time.
+        post_to(
+            node.otlp_http,
+            "/v1/import",
+            &[span(trace, 1, clock.unix_nanos().into())],
+        )
+        .await;
+    }
+    until("the erasure is done", async || {
+        status(&node).await["pending"] == json!({})
+    })
+    .await;
+    assert!(!is_unfinished());
     node.stop().await;
 }

@@ -31,6 +31,7 @@ pub(crate) struct Running {
     pub(crate) http: SocketAddr,
     /// All ports, by the names under which they are announced.
     pub(crate) addresses: HashMap<&'static str, SocketAddr>,
+    pub(crate) context: NodeContext,
     stop: CancellationToken,
     task: JoinHandle<anyhow::Result<Vec<u8>>>,
 }
@@ -64,7 +65,7 @@ pub(crate) async fn start_with_background(dir: &Path, settings: &str, background
     let objects = object_store_client::open(&context.settings).unwrap();
     let app = App::bind(context.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();
-    let node = Node::open(context, objects).await.unwrap();
+    let node = Node::open(context.clone(), objects).await.unwrap();
     let stop = CancellationToken::new();
     let token = stop.clone();
     let task = tokio::spawn(async move {
@@ -77,6 +78,7 @@ pub(crate) async fn start_with_background(dir: &Path, settings: &str, background
         otlp_http: addresses["otlp-http"],
         http: addresses["http"],
         addresses,
+        context,
         stop,
         task,
     }

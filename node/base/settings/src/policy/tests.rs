@@ -11,6 +11,7 @@ limits:
     keep: ['{ status = error }']
     keep_percent: 5
     redact: [{attribute: token}]
+    erase: ['{ span.pin != nil }']
   tenants:
     shop:
       retention: 90d
@@ -19,6 +20,7 @@ limits:
       keep: ['{ duration > 1s }']
       keep_percent: 20
       redact: [{attribute: password}]
+      erase: ['{ span.card != nil }']
     brief:
       retention: 3d
       thin_after: 1d
@@ -75,15 +77,22 @@ fn after_one_slip_no_trace_goes_sooner_and_no_rule_is_lost() {
     let mut harmful_without_policies = 0;
     for file in files.chain([FILE.to_owned()]) {
         let before = written(&file).unwrap();
-        let stored = before.policies(&Policies::new());
+        let stored = before.policies(&Policies::new(), |_| false);
         assert_eq!(before.in_effect(&stored), (before.limits.clone(), vec![]));
         for slip in slips(&file) {
             // A refused file changes nothing.
             let Some(after) = written(&slip) else { continue };
-            let (limits, _) = after.in_effect(&after.policies(&stored));
+            // Without its queries an erasure has nothing left to do.
+            let stored = after.policies(&stored, |_| true);
+            let ((limits, _), lost) = (after.in_effect(&stored), after.lost_erasures(&stored));
             for tenant in ["shop", "brief", "other"] {
                 let old = before.limits.of(tenant);
                 assert!(protects_as_much(&limits.of(tenant), &old), "{tenant}:\n{file}\n{slip}");
+                let is_lost = lost.contains(&None) || lost.contains(&Some(tenant.to_owned()));
+                assert!(
+                    is_lost || limits.erase_rules(tenant) == old.erase,
+                    "{tenant}:\n{file}\n{slip}"
+                );
                 harmful_without_policies += usize::from(!protects_as_much(&after.limits.of(tenant), &old));
             }
         }
@@ -93,15 +102,29 @@ fn after_one_slip_no_trace_goes_sooner_and_no_rule_is_lost() {
 
 #[test]
 fn a_written_value_or_an_entry_without_the_field_replaces_the_policy() {
-    let stored = written(FILE).unwrap().policies(&Policies::new());
+    let stored = written(FILE).unwrap().policies(&Policies::new(), |_| false);
     for entry in ["{}", "{retention: 1h, redact: []}"] {
         let after = written(&format!("limits: {{tenants: {{shop: {entry}}}}}")).unwrap();
         assert_eq!(after.in_effect(&stored), (after.limits.clone(), vec![]));
         // A deleted tenant's hour does not outlive its entry.
-        let (limits, overridden) = written("{}").unwrap().in_effect(&after.policies(&stored));
+        let (limits, overridden) = written("{}").unwrap().in_effect(&after.policies(&stored, |_| false));
         assert_eq!((limits, overridden), (LimitSettings::default(), vec![]));
     }
     assert_eq!(written("{}").unwrap().in_effect(&stored).1, [Some("shop".to_owned())]);
+}
+
+#[test]
+fn an_erasure_that_is_done_or_withdrawn_is_not_lost() {
+    let (before, gone) = (written(FILE).unwrap(), written("").unwrap());
+    let unfinished = before.policies(&Policies::new(), |_| false);
+    assert_eq!(gone.lost_erasures(&unfinished), [None, Some("shop".to_owned())].into());
+    assert_eq!(gone.lost_erasures(&before.policies(&unfinished, |_| true)), [].into());
+    let withdrawn = written("limits: {defaults: {erase: []}, tenants: {shop: {}}}").unwrap();
+    assert_eq!(withdrawn.lost_erasures(&unfinished), [].into());
+    assert_eq!(
+        gone.lost_erasures(&withdrawn.policies(&unfinished, |_| false)),
+        [].into()
+    );
 }
 
 #[test]
@@ -113,7 +136,9 @@ fn a_holder_outlives_its_entry_until_another_is_written() {
         ("{tenant_holders: {shop: b}}", Some("b")),
         ("{tenants: {shop: {}}}", None),
     ] {
-        stored = written(&format!("limits: {limits}")).unwrap().policies(&stored);
+        stored = written(&format!("limits: {limits}"))
+            .unwrap()
+            .policies(&stored, |_| false);
         let policy = stored.get(&Some("shop".to_owned()));
         assert_eq!(policy.and_then(|policy| policy.holder.as_deref()), holder, "{limits}");
     }

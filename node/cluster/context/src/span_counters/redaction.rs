@@ -37,7 +37,7 @@ impl Redaction {
         hiding: &Hiding,
         with_hashes: impl Fn(&str) -> Option<String>,
     ) -> Option<Self> {
-        let is_hidden = |trace| hiding.traces.binary_search(trace).is_ok();
+        let is_hidden = |trace| hiding.is_lost || hiding.traces.binary_search(trace).is_ok();
         let mut is_erased: Vec<bool> = table.traces().iter().map(is_hidden).collect();
         for rule in &hiding.rules {
             let select = |rule: TraceSelector| rule.select(&TableChunk::new(table), &|_| false, &Budget::default());

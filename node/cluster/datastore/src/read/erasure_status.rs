@@ -1,11 +1,12 @@
 //! The progress of erasure: this node's part, and that of the whole cluster for `/status/erasure`.
 //!
 //! Invariant: the cluster's status has nothing pending only if the settings file is in effect, every member has the
-//! same rules and nothing pending, and one has checked the bucket.
+//! same rules and nothing pending, one has checked the bucket, and the stored policies know that the rules may go.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use backend::api_error::{ApiError, Kind};
 use bytes::Bytes;
 use lifecycle::ErasureStatus;
 use model::TenantId;
@@ -50,10 +51,19 @@ impl Reader {
     fn report(&self) -> Report {
         let (limits, now) = (self.node_context.limits.load(), self.node_context.clock.monotonic());
         let (tenants, is_leader) = (self.erasing_tenants(&limits), self.ring.group().is_leader());
+        let mut status = self.erasures.status(&tenants, &limits, is_leader, now);
+        let losses = self.erasures.losses(|| self.stored_tenants("", usize::MAX));
+        status.pending.extend(losses);
         Report {
             rules: rules_hash(&limits),
-            status: self.erasures.status(&tenants, &limits, is_leader, now),
+            status,
         }
+    }
+
+    /// Errors: the tenant's erasure is lost.
+    pub(super) fn check_erasure(&self, tenant: &TenantId) -> Result<(), ApiError> {
+        let loss = self.erasures.loss(tenant);
+        loss.map_or(Ok(()), |loss| Err(ApiError::new(Kind::Unavailable, loss)))
     }
 
     pub(crate) fn serve_erasure(&self) -> Bytes {
@@ -101,6 +111,9 @@ impl Reader {
         }
         if rules.is_some() && !status.checks_bucket {
             for_all.push("no leader has checked the bucket".to_owned());
+        }
+        if for_all.is_empty() && status.pending.is_empty() && self.node_context.limit_sources.has_stored_erasure() {
+            for_all.push("the end of the erasure is being recorded".to_owned());
         }
         if !for_all.is_empty() {
             for_all.extend(status.pending.remove(ALL_TENANTS));

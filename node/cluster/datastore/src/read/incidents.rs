@@ -132,6 +132,7 @@ impl Reader {
         if self.is_suspended(tenant) {
             return Err(ApiError::new(Kind::Unavailable, "the tenant is suspended"));
         }
+        self.check_erasure(tenant)?;
         // Records tell of whole services, so for other views no time is recorded.
         let rules = self.node_context.classification_rules().of(tenant);
         if query

@@ -65,9 +65,11 @@ impl Reader {
             .map_or(0, |plan| plan.window().start_unix_nanos);
         let is_withheld = || self.erasures.withholds(tenant, &limits.load(), start);
         loop {
+            self.check_erasure(tenant)?;
             // Asked first: the findings only grow.
             let was_withheld = is_withheld();
             let hiding = self.erasures.hiding(tenant, &limits.load());
+            self.check_erasure(tenant)?;
             let taking = self.take_snapshot(tenant, consistency, plan, &hiding, pinning, context);
             let (mut snapshot, leaders) = self_tracing::Span::child("snapshot").run(taking).await?;
             if !was_withheld || snapshot.is_empty() {
@@ -84,7 +86,7 @@ impl Reader {
                 }
             };
             tokio::time::timeout(ERASURE_WAIT, searching).await.map_err(|_| {
-                let message = "this node has just started, and is still searching this time for traces to be erased";
+                let message = "this node is still searching this time for traces to be erased";
                 ApiError::new(Kind::Unavailable, message)
             })?;
         }

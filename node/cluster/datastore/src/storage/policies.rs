@@ -127,10 +127,16 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>, enforced
         let (view, written) = (ring.ring_view(), context.limit_sources.written());
         let (hashing, is_leader) = (context.redaction.hashing(), ring.group().is_leader());
         let renewals = started.elapsed().as_secs() / RENEWAL.as_secs();
+        let erasing = if is_leader {
+            erasing_tenants(&context)
+        } else {
+            BTreeSet::new()
+        };
         let inputs = (
             view.state.tenants_version,
             Arc::clone(&written),
             hashing.clone(),
+            erasing.clone(),
             is_leader,
             renewals,
             is_leader.then(|| ring.now().unix_nanos / PROGRESS_NANOS),
@@ -149,7 +155,7 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>, enforced
             if is_leader {
                 wanted.extend(former_rules::to_record(&view.state, &written.limits));
                 let former = known.stored();
-                let policies = to_store(&written, &former.policies);
+                let policies = to_store(&written, &former.policies, &erasing);
                 let in_effect = former.in_effect(&written);
                 let Retentions(retentions) = enforced.under(&in_effect.limits);
                 let ended = known.readable.iter().filter(|(_, record)| match record {
@@ -188,6 +194,15 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>, enforced
         drop(view);
         sleep(POLL).await;
     }
+}
+
+/// The tenants whose erasure the leader has not found to be done.
+fn erasing_tenants(context: &NodeContext) -> BTreeSet<String> {
+    let (erasures, limits) = (&context.erasures, context.limits.load());
+    // A stored tenant has findings as soon as it was searched, and until then the single tenant is pending.
+    let tenants = erasures.tenants(&limits, Vec::new);
+    let status = erasures.status(&tenants, &limits, true, context.clock.monotonic());
+    status.pending.into_keys().collect()
 }
 
 /// The retentions as the ring has recorded them.
