@@ -177,9 +177,12 @@ pub(super) fn matches(proof: &JwtProof, issuer: &str, claims: &Claims) -> bool {
     proof.issuer == issuer && has_subject && proof.claims.iter().all(has_claim)
 }
 
-/// The values of a claim, which is a string, a boolean or a list.
+/// The values of a claim, which is a string, a boolean or a list. An unverified `email` has none: its user may have typed any.
 pub(super) fn texts<'c>(claims: &'c Claims, name: &str) -> impl Iterator<Item = &'c str> {
+    // Some providers send the boolean as a string.
+    let is_unverified = |verified: &Value| *verified != true && *verified != "true";
     let (one, list) = match claim(claims, name) {
+        _ if name == "email" && claims.get("email_verified").is_some_and(is_unverified) => (None, &[][..]),
         Some(Value::Array(list)) => (None, list.as_slice()),
         one => (one, &[][..]),
     };
