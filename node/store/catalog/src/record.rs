@@ -92,7 +92,7 @@ pub enum Settlement {
     Pending,
     /// Any traces that the block still lists are there to stay.
     Settled,
-    /// The block has only split traces. `holders` had other parts of them when it was written. A seam that was made of seams names no seam.
+    /// The block has only split traces. `holders` had other parts of them when it was written. A seam of seams names no further seam.
     Seam { holders: Vec<BlockId> },
 }
 

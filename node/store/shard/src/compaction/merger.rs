@@ -392,13 +392,18 @@ impl Merger {
             (section.traces, section.totals.min_start) = (Some(Default::default()), u64::MAX);
         }
         let mut extent = BlockExtent::merged(job.inputs.iter().map(|input| &**input));
-        // Another seam may be in a merge that has not seen these inputs. Seams that are made of seams name none, or two would have each
-        // other written again for ever.
+        // Another seam may be in a merge that has not seen these inputs. A seam that is made of seams names no further one, or two would
+        // have each other written again for ever.
         let is_first = !job.inputs.iter().any(|input| input.is_seam());
+        let is_inherited = |holder: &BlockRecord| {
+            let mut settlements = job.inputs.iter().map(|input| &input.extent.settlement);
+            settlements
+                .any(|settlement| matches!(settlement, Settlement::Seam { holders } if holders.contains(&holder.id)))
+        };
         let holders = shared
             .holders
             .iter()
-            .filter(|(holder, _)| is_first || !holder.is_seam());
+            .filter(|(holder, _)| is_first || !holder.is_seam() || is_inherited(holder));
         extent.settlement = match role {
             Role::Main if !job.settles => Settlement::Pending,
             Role::Main => Settlement::Settled,

@@ -238,7 +238,12 @@ async fn a_new_seam_follows_a_seam_whose_merge_has_not_seen_it() {
         commit(),
     ];
     let overlapping = [write(), flush(false), write()];
-    settle_beside(first_seams.into_iter().chain(overlapping).collect()).await;
+    settle_beside([&first_seams[..], &overlapping].concat()).await;
+
+    // The new seams are merged with each other before that merge commits.
+    let (late_flush, overtake) = (flush(true), [Event::Pause, write(), Event::Commit(1)]);
+    let new_seam = [&[late_flush][..], &overtake].concat();
+    settle_beside([&first_seams[..], &[write()], &new_seam, &new_seam, &overtake].concat()).await;
 }
 
 proptest! {
