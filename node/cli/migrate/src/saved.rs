@@ -13,6 +13,7 @@ mod console;
 mod json;
 mod otlp_json;
 mod scanner;
+mod spool;
 
 use std::cell::Cell;
 use std::io::{self, BufRead, BufReader, Read};
@@ -52,14 +53,26 @@ pub enum Item {
 }
 
 /// Passes the contents of `file` to `each`, until that returns false. At most `inflated_bytes_max` are decompressed.
+/// A very large resource of OTLP/JSON spills to a temporary file.
 pub fn read(file: &mut dyn Read, inflated_bytes_max: u64, each: &mut dyn FnMut(Item) -> bool) {
-    read_until(file, inflated_bytes_max, &|| false, each);
+    read_file(file, inflated_bytes_max, true, &|| false, each);
 }
 
-/// As [`read`], and ends with a problem once `is_cancelled` returns true. It is asked for each buffer of each layer.
+/// As [`read`], for a node: a resource that would spill ends the reading with a problem. So does `is_cancelled` once it returns
+/// true. It is asked for each buffer of each layer.
 pub fn read_until(
     file: &mut dyn Read,
     inflated_bytes_max: u64,
+    is_cancelled: &dyn Fn() -> bool,
+    each: &mut dyn FnMut(Item) -> bool,
+) {
+    read_file(file, inflated_bytes_max, false, is_cancelled, each);
+}
+
+fn read_file(
+    file: &mut dyn Read,
+    inflated_bytes_max: u64,
+    may_spill: bool,
     is_cancelled: &dyn Fn() -> bool,
     each: &mut dyn FnMut(Item) -> bool,
 ) {
@@ -71,6 +84,7 @@ pub fn read_until(
         each,
         is_cancelled,
         inflatable: &inflatable,
+        may_spill,
         member: String::new(),
         has_spans: false,
         has_invalid_text: false,
@@ -105,6 +119,7 @@ struct Reader<'a> {
     each: &'a mut dyn FnMut(Item) -> bool,
     is_cancelled: &'a dyn Fn() -> bool,
     inflatable: &'a InflateBudget,
+    may_spill: bool,
     /// The archive's member that is being read, as a prefix of messages.
     member: String,
     has_spans: bool,

@@ -18,39 +18,47 @@ use wire::tempopb::table;
 
 use super::Reader;
 use super::scanner::Scanner;
+use super::spool::Spool;
 use crate::import::TRACE_BYTES_MAX;
 
 /// Spans are passed on in messages of about this size.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Spans are held back for a resource, scope or schema URL that may follow them, up to this size once the resource is known.
-const HELD_BYTES_MAX: usize = 16 << 20;
+/// The memory for the scopes of one resource. Its spans get as much as the largest trace.
+const SCOPES_BYTES_MAX: usize = 8 << 20;
 /// Parsed into a tree, JSON takes many times its size.
 const REWRITTEN_BYTES_MAX: usize = 2 << 20;
 
-/// A `ResourceSpans` or `ScopeSpans` that is being read.
-#[derive(Default)]
-struct Group<T> {
-    /// The encoded fields other than the list.
+/// A `ResourceSpans` that is being read. Its spans wait for its end, because a resource, scope or schema URL may follow them.
+struct Resource {
+    /// The encoded fields other than the list of scopes.
     fields: Vec<u8>,
-    list: Vec<T>,
+    /// For each scope with spans: the number of its chunks, then its other encoded fields.
+    scopes: Spool,
+    /// Encoded `spans` fields.
+    chunks: Spool,
 }
 
-/// Each scope's list has chunks of encoded `spans` fields.
+/// A `ScopeSpans` that is being read.
 #[derive(Default)]
-struct Resource {
-    group: Group<Group<Vec<u8>>>,
-    held_bytes: usize,
-    /// Whether spans were passed on before the end.
-    is_flushed: bool,
+struct Scope {
+    /// The encoded fields other than the list of spans.
+    fields: Vec<u8>,
+    /// The spans that are not in the spool yet.
+    chunk: Vec<u8>,
+    chunk_count: usize,
 }
 
 pub(super) fn resources(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>) -> Result<()> {
     objects(scanner, |scanner| {
-        let mut resource = Resource::default();
+        let mut resource = Resource {
+            fields: Vec::new(),
+            scopes: Spool::new(SCOPES_BYTES_MAX, reader.may_spill),
+            chunks: Spool::new(TRACE_BYTES_MAX, reader.may_spill),
+        };
         let read = resource.read(scanner, reader);
         // Without their resource, the spans before a syntax error would be stored for no service.
-        if read.is_ok() || !resource.group.fields.is_empty() {
-            resource.flush(reader)?;
+        if read.is_ok() || !resource.fields.is_empty() {
+            resource.pass_on(reader)?;
         }
         read
     })
@@ -85,8 +93,8 @@ impl Resource {
                 "scopespans" | "instrumentationlibraryspans" => {
                     objects(scanner, |scanner| self.scope(scanner, reader))?
                 }
-                "resource" => field(&table::RESOURCE, 1, &mut self.group.fields, scanner, reader)?,
-                "schemaurl" => schema_url(&mut self.group.fields, scanner)?,
+                "resource" => field(&table::RESOURCE, 1, &mut self.fields, scanner, reader)?,
+                "schemaurl" => schema_url(&mut self.fields, scanner)?,
                 "spans" => return Err(scanner.error("invalid OTLP: spans outside of scopeSpans")),
                 _ => drop(scanner.value()?),
             }
@@ -94,86 +102,70 @@ impl Resource {
         Ok(())
     }
 
+    /// The spans before an error are kept.
     fn scope(&mut self, scanner: &mut Scanner<'_>, reader: &mut Reader<'_>) -> Result<()> {
-        let mut key = Vec::new();
-        self.is_flushed = false;
-        self.held_bytes += size_of::<Group<Vec<u8>>>();
-        self.group.list.push(Group::default());
-        while scanner.next_key(&mut key)? {
-            match folded(&key).as_str() {
-                "spans" => elements(scanner, |scanner| self.span(scanner, reader))?,
-                "scope" | "instrumentationlibrary" => {
-                    if self.is_flushed {
-                        reader.problem(&format!(
-                            "line {}: this scope follows 16 MiB of its spans, which lack it",
-                            scanner.line
-                        ))?;
-                    }
-                    field(
-                        &table::INSTRUMENTATION_SCOPE,
-                        1,
-                        &mut self.last().fields,
-                        scanner,
-                        reader,
-                    )?;
-                }
-                "schemaurl" => schema_url(&mut self.last().fields, scanner)?,
-                _ => drop(scanner.value()?),
-            }
+        let mut scope = Scope::default();
+        let read = scope.read(&mut self.chunks, scanner, reader);
+        let ended = scope.end_chunk(&mut self.chunks);
+        if scope.chunk_count > 0 {
+            self.scopes
+                .push([&scope.chunk_count.to_le_bytes()[..], &scope.fields].concat())?;
         }
-        self.held_bytes += self.last().fields.len();
-        self.limit(scanner, reader)
+        ended.and(read)
     }
 
-    fn span(&mut self, scanner: &mut Scanner<'_>, reader: &mut Reader<'_>) -> Result<()> {
-        let chunks = &mut self.last().list;
-        let mut chunk = chunks.pop_if(|chunk| chunk.len() < CHUNK_BYTES).unwrap_or_default();
-        let before = chunk.len();
-        let read = field(&table::OTLP_SPAN, 2, &mut chunk, scanner, reader);
-        self.held_bytes += chunk.len() - before;
-        if !chunk.is_empty() {
-            self.last().list.push(chunk);
-        }
-        read?;
-        self.limit(scanner, reader)
-    }
-
-    fn last(&mut self) -> &mut Group<Vec<u8>> {
-        self.group.list.last_mut().expect("a scope is being read")
-    }
-
-    fn limit(&mut self, scanner: &Scanner<'_>, reader: &mut Reader<'_>) -> Result<()> {
-        if self.held_bytes > HELD_BYTES_MAX && !self.group.fields.is_empty() {
-            return self.flush(reader);
-        }
-        if self.held_bytes > TRACE_BYTES_MAX {
-            return Err(scanner.error("64 MiB of spans precede their resource"));
-        }
-        Ok(())
-    }
-
-    /// Passes the held spans on. The last scope stays, because more of its spans may follow.
-    fn flush(&mut self, reader: &mut Reader<'_>) -> Result<()> {
-        let (resource, mut scopes) = (self.group.fields.as_slice(), Vec::new());
-        let mut pass_on = |scopes: Vec<u8>| {
+    fn pass_on(self, reader: &mut Reader<'_>) -> Result<()> {
+        let (resource, mut chunks, mut scopes) = (self.fields.as_slice(), self.chunks.into_records(), Vec::new());
+        let mut send = |scopes: Vec<u8>| {
             let mut message = Vec::new();
             write_bytes(&mut message, 1, &[resource, &scopes].concat());
             reader.spans(message)
         };
-        for scope in &mut self.group.list {
-            for chunk in std::mem::take(&mut scope.list) {
-                write_bytes(&mut scopes, 2, &[scope.fields.as_slice(), &chunk].concat());
+        for scope in self.scopes.into_records() {
+            let scope = scope?;
+            let (count, fields) = scope.split_first_chunk().expect("a scope begins with its count");
+            for chunk in chunks.by_ref().take(usize::from_le_bytes(*count)) {
+                write_bytes(&mut scopes, 2, &[fields, &chunk?].concat());
                 // Each message repeats the resource. With as many bytes of scopes, the copies at most double the output.
                 if scopes.len() >= CHUNK_BYTES.max(resource.len()) {
-                    pass_on(std::mem::take(&mut scopes))?;
+                    send(std::mem::take(&mut scopes))?;
                 }
             }
         }
         if !scopes.is_empty() {
-            pass_on(scopes)?;
+            send(scopes)?;
         }
-        self.group.list.drain(..self.group.list.len().saturating_sub(1));
-        (self.held_bytes, self.is_flushed) = (0, true);
+        Ok(())
+    }
+}
+
+impl Scope {
+    fn read(&mut self, chunks: &mut Spool, scanner: &mut Scanner<'_>, reader: &mut Reader<'_>) -> Result<()> {
+        let mut key = Vec::new();
+        while scanner.next_key(&mut key)? {
+            match folded(&key).as_str() {
+                "spans" => elements(scanner, |scanner| {
+                    field(&table::OTLP_SPAN, 2, &mut self.chunk, scanner, reader)?;
+                    if self.chunk.len() >= CHUNK_BYTES {
+                        self.end_chunk(chunks)?;
+                    }
+                    Ok(())
+                })?,
+                "scope" | "instrumentationlibrary" => {
+                    field(&table::INSTRUMENTATION_SCOPE, 1, &mut self.fields, scanner, reader)?;
+                }
+                "schemaurl" => schema_url(&mut self.fields, scanner)?,
+                _ => drop(scanner.value()?),
+            }
+        }
+        Ok(())
+    }
+
+    fn end_chunk(&mut self, chunks: &mut Spool) -> Result<()> {
+        if !self.chunk.is_empty() {
+            chunks.push(std::mem::take(&mut self.chunk))?;
+            self.chunk_count += 1;
+        }
         Ok(())
     }
 }

@@ -426,16 +426,10 @@ impl Read for Endless<'_> {
 
 #[test]
 fn spans_are_passed_on_before_their_document_ends() {
-    let mut large = span();
-    large["traceState"] = json!("x".repeat(100_000));
-    let one_resource = format!(
-        r#"{{"resourceSpans":[{{"resource":{},"scopeSpans":[{{"spans":["#,
-        resource()
-    );
-    for (start, element, bytes_max) in [
-        (&*one_resource, large, 17 << 20),
-        (r#"{"data":["#, jaeger(), 1 << 17),
-        ("[[", zipkin(), 1 << 17),
+    for (start, element) in [
+        (r#"{"resourceSpans":["#, otlp_json()["resourceSpans"][0].take()),
+        (r#"{"data":["#, jaeger()),
+        ("[[", zipkin()),
     ] {
         let (element, bytes, mut first) = (format!("{element},"), Cell::new(0), None);
         let mut file = Endless {
@@ -445,11 +439,60 @@ fn spans_are_passed_on_before_their_document_ends() {
         };
         read(&mut file, 0, &mut |item| first.replace(item).is_some());
         assert!(
-            matches!(first, Some(Item::Spans(_))) && bytes.get() < bytes_max,
+            matches!(first, Some(Item::Spans(_))) && bytes.get() < 1 << 17,
             "{start}: {}",
             bytes.get()
         );
     }
+}
+
+/// The start of a resource and its first scope, whose 700 spans are more than memory holds.
+fn large_resource() -> String {
+    let mut large = span();
+    large["traceState"] = json!("x".repeat(100_000));
+    format!(
+        r#"{{"resourceSpans":[{{"resource":{},"scopeSpans":[{{"spans":[{}"#,
+        resource(),
+        vec![large.to_string(); 700].join(",")
+    )
+}
+
+#[test]
+fn scopes_and_schema_urls_reach_all_the_spans_that_they_follow() {
+    let second = json!({"spans": [span()], "scope": {"name": "second-lib"}});
+    let file = large_resource()
+        + &format!(
+            r#"],"scope":{{"name":"first-lib"}},"schemaUrl":"first-url"}},{second}],"schemaUrl":"outer-url"}}]}}"#
+        );
+    let mut counts = std::collections::BTreeMap::<_, usize>::new();
+    read(&mut file.as_bytes(), 0, &mut |item| {
+        let Item::Spans(message) = item else { panic!("{item:?}") };
+        let resource = &as_json(&message)["resourceSpans"][0];
+        for scope in resource["scopeSpans"].as_array().unwrap() {
+            let texts = [&resource["schemaUrl"], &scope["scope"]["name"], &scope["schemaUrl"]];
+            let key = texts.map(|text| text.as_str().unwrap_or_default()).join(" ");
+            *counts.entry(key).or_default() += scope["spans"].as_array().unwrap().len();
+        }
+        true
+    });
+    assert_eq!(
+        json!(counts),
+        json!({"outer-url first-lib first-url": 700, "outer-url second-lib ": 1})
+    );
+}
+
+#[test]
+fn a_node_spills_nothing_and_reports_the_rest_of_a_large_resource() {
+    let (mut count, mut problems) = (0, Vec::new());
+    migrate::saved::read_until(&mut large_resource().as_bytes(), 0, &|| false, &mut |item| {
+        match item {
+            Item::Spans(message) => count += otlp::spans(&message).count(),
+            Item::Problem(problem) => problems.push(problem),
+        }
+        true
+    });
+    assert!((600..700).contains(&count), "{count}");
+    assert_eq!(problems, ["one resource has too many spans"]);
 }
 
 proptest! {
