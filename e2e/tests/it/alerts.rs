@@ -508,13 +508,37 @@ async fn a_slow_service_is_named_by_the_same_labels_after_a_restart() {
     let first = site.scrape_at(CHANGES).await;
     let is_named =
         |series: &String| series.contains(r#"message="payment takes "#) && series.contains(r#"service="payment""#);
-    assert!(first.len() == 3 && first.keys().all(is_named), "{first:?}");
+    assert!(first.len() == 4 && first.keys().all(is_named), "{first:?}");
     let site = site.restart().await;
     let second = site.scrape_at(CHANGES).await;
     assert!(first.keys().eq(second.keys()), "{first:?} {second:?}");
     site.finish((&first, &first), RETRY)
         .await
         .assert_fires(&[Alert::ServiceChanged]);
+}
+
+#[test]
+#[ignore = "needs Debian's Prometheus"]
+fn an_incident_fires_unless_a_receiver_is_told_of_it() {
+    // Nodes of 0.5 lack the second gauge.
+    for (notified, alerts) in [
+        (None, &[Alert::ServiceChanged][..]),
+        (Some("0x480"), &[Alert::ServiceChanged]),
+        (Some("1 0x479"), &[Alert::ServiceChanged]),
+        (Some("1x480"), &[]),
+    ] {
+        let mut recording = Recording::default().with_operator("healthy").with_targets(Some(1));
+        let mut add = |gauge: &str, service: &str, values: &str| {
+            recording.add(&format!(r#"{gauge}{{service="{service}"}}"#), NODE, values.to_owned());
+        };
+        add("vivace_change", "cart", "1x480");
+        add("vivace_change_notified", "cart", "1x480");
+        add("vivace_change", "payment", "1x480");
+        if let Some(values) = notified {
+            add("vivace_change_notified", "payment", values);
+        }
+        recording.assert_fires(alerts);
+    }
 }
 
 /// The rules of the manual's page, on a node's counts of a thousand requests in each window.

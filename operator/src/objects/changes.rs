@@ -50,14 +50,18 @@ pub(super) fn monitor(
 }
 
 /// The node decides when a change has lasted. The range bridges a failed scrape and a change of the leader.
+///
+/// The node also knows which incidents a receiver is told of. Those are left out, and one sample to the contrary fires the alert.
 pub(super) fn alert(cluster: &Cluster) -> Alert {
     let of = cluster.promql_matchers();
+    let by = "by (tenant, environment, service_namespace, service, kind, since, message)";
     Alert {
         name: ALERT,
         severity: "warning",
         held: "0s",
         expression: format!(
-            "max by (tenant, environment, service_namespace, service, kind, since, message) (max_over_time(vivace_change{{{of}}}[100s]))"
+            "max {by} (max_over_time(vivace_change{{{of}}}[100s])) \
+             unless min {by} (min_over_time(vivace_change_notified{{{of}}}[100s])) == 1"
         ),
         summary: "{{ $labels.message }}",
         action: "The link leads to the affected traces, each beside a normal one.",

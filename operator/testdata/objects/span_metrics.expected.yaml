@@ -1037,7 +1037,7 @@ spec:
         summary: "{{ $labels.message }}"
       expr: >-
         max by (tenant, environment, service_namespace, service, kind, since, message)
-        (max_over_time(vivace_change{namespace="tracing",pod=~"(main-node)-[0-9]+"}[100s]))
+        (max_over_time(vivace_change{namespace="tracing",pod=~"(main-node)-[0-9]+"}[100s])) unless min by (tenant, environment, service_namespace, service, kind, since, message) (min_over_time(vivace_change_notified{namespace="tracing",pod=~"(main-node)-[0-9]+"}[100s])) == 1
       for: 0s
       labels:
         cluster_name: main

@@ -1583,7 +1583,7 @@ spec:
         summary: "{{ $labels.message }}"
       expr: >-
         max by (tenant, environment, service_namespace, service, kind, since, message)
-        (max_over_time(vivace_change{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"}[100s]))
+        (max_over_time(vivace_change{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"}[100s])) unless min by (tenant, environment, service_namespace, service, kind, since, message) (min_over_time(vivace_change_notified{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"}[100s])) == 1
       for: 0s
       labels:
         cluster_name: main

@@ -11,6 +11,7 @@ use admin_protocol::arrivals::Arrivals;
 use bytes::Bytes;
 pub use comparison::answer::Answer as CompareAnswer;
 use futures::future::BoxFuture;
+pub use incidents::OpenIncident;
 use lifecycle::ErasureStatus;
 use lifecycle::trial::Trial;
 use model::{Scope, TenantId, TraceId};
@@ -23,7 +24,7 @@ use query::metrics::{MetricsPlan, Series};
 pub use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use query::tags::ValueList;
-pub use root_causes::{Changes as ChangesAnswer, Incident};
+pub use root_causes::Changes as ChangesAnswer;
 pub use search::stats::ScanStats;
 pub use search::trace::classified_trace::with_verdicts;
 use settings::retention_rules::RetentionRules;
@@ -378,11 +379,15 @@ pub trait Querier: Send + Sync + 'static {
     fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>>;
     /// The open incidents of one tenant. Only the ring's leader has any; this default is that of the other nodes. If detection has
     /// to run first, traces are read for `patience` at most; an incident whose cause takes longer opens without it.
-    fn open_incidents(&self, _tenant: TenantId, _patience: Duration) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
+    fn open_incidents(
+        &self,
+        _tenant: TenantId,
+        _patience: Duration,
+    ) -> BoxFuture<'_, Result<Vec<OpenIncident>, ApiError>> {
         Box::pin(async { Ok(Vec::new()) })
     }
     /// The same for all tenants, as of the last runs of detection.
-    fn all_open_incidents(&self) -> BoxFuture<'_, Result<BTreeMap<TenantId, Vec<Incident>>, ApiError>> {
+    fn all_open_incidents(&self) -> BoxFuture<'_, Result<BTreeMap<TenantId, Vec<OpenIncident>>, ApiError>> {
         Box::pin(async { Ok(BTreeMap::new()) })
     }
     /// The records of incidents, on any node.

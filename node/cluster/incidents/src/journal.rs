@@ -35,7 +35,27 @@ pub(crate) struct Journal {
     erased_times: Vec<Range<u64>>,
 }
 
+/// An incident as a scrape shows it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct OpenIncident {
+    pub incident: Incident,
+    /// Whether a receiver is told of its root cause, so that an alert of Prometheus would page a second time.
+    pub is_notified: bool,
+}
+
 impl Journal {
+    pub(crate) fn open_incidents(&self, tenant: &TenantId, now: u64) -> Vec<OpenIncident> {
+        let open = self.watch.open_incidents().into_iter().map(|incident| {
+            let id = Record::id_of(tenant, &incident.cause);
+            let entry = self.entries.iter().find(|entry| entry.record.id == id);
+            OpenIncident {
+                incident,
+                is_notified: entry.is_some_and(|entry| entry.is_cause_notified(now)),
+            }
+        });
+        open.collect()
+    }
+
     pub(crate) fn may_quote_erased_spans(&self) -> bool {
         !self.erased_times.is_empty()
     }

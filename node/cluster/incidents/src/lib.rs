@@ -46,6 +46,7 @@ pub use announcer::ErrorTables;
 pub use example::Exception;
 pub use failure::Failure;
 pub use files::Files;
+pub use journal::OpenIncident;
 pub use listing::{Listing, Selection};
 pub use monitor::{Detected, Host, Monitor};
 pub use notifier::Notifier;

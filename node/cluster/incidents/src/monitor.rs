@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use model::{Clock, TenantId, TraceId};
 use parking_lot::Mutex;
 use prost::Message as _;
-use root_causes::{Incident, Run, Watch};
+use root_causes::{Run, Watch};
 use settings::incidents::{IncidentSettings, Topic};
 use wire::tempopb::Trace;
 
@@ -20,7 +20,7 @@ use crate::announcer::ErrorTables;
 use crate::coverage::{Attempt, Coverage};
 use crate::example::{Example, Exception};
 use crate::files::Files;
-use crate::journal::Journal;
+use crate::journal::{Journal, OpenIncident};
 use crate::policy::Policy;
 use crate::record::{Record, State};
 use crate::routing::Entry;
@@ -149,7 +149,12 @@ impl Monitor {
     ///
     /// Errors: the counts or the bucket could not be read. The incidents then stay as they are.
     #[boxed::future]
-    pub async fn scrape(&self, host: &dyn Host, id: &TenantId, patience: Duration) -> anyhow::Result<Vec<Incident>> {
+    pub async fn scrape(
+        &self,
+        host: &dyn Host,
+        id: &TenantId,
+        patience: Duration,
+    ) -> anyhow::Result<Vec<OpenIncident>> {
         let Some(term) = self.term(host).await? else {
             return Ok(Vec::new());
         };
@@ -165,16 +170,21 @@ impl Monitor {
                 schedule.due = schedule.due.max(self.clock.monotonic() + AFTER_SCRAPE);
             }
         }
-        Ok(tenant.journal().watch.open_incidents())
+        Ok(tenant.journal().open_incidents(id, self.now()))
     }
 
     /// The open incidents of all tenants as of their last runs; none unless this node leads.
     #[boxed::future]
-    pub async fn scrape_all(&self, host: &dyn Host) -> anyhow::Result<BTreeMap<TenantId, Vec<Incident>>> {
+    pub async fn scrape_all(&self, host: &dyn Host) -> anyhow::Result<BTreeMap<TenantId, Vec<OpenIncident>>> {
         let tenants = self.tenants(host).await?;
         Ok(tenants
             .iter()
-            .map(|tenant| (tenant.id.clone(), tenant.journal().watch.open_incidents()))
+            .map(|tenant| {
+                (
+                    tenant.id.clone(),
+                    tenant.journal().open_incidents(&tenant.id, self.now()),
+                )
+            })
             .collect())
     }
 

@@ -21,6 +21,8 @@ use crate::view::{Ownership, ServiceName};
 
 /// A message names this many affected services after the first.
 const FURTHER_SERVICES_MAX: usize = 5;
+/// The seconds after an incident's opening in which its first message counts as being on its way.
+const FIRST_ATTEMPT_WITHIN: u64 = 60;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -217,6 +219,15 @@ impl Entry {
 
     pub(crate) fn is_firing_at(&self, receiver: &str) -> bool {
         self.delivery(receiver).flatten() == Some(Status::Firing)
+    }
+
+    /// Whether a receiver has accepted the message about the root cause, or is about to get it for the first time.
+    pub(crate) fn is_cause_notified(&self, now: u64) -> bool {
+        let timeline = &self.record.timeline;
+        let opened = timeline.last_change();
+        let is_new = opened.is_some_and(|opened| opened.time.abs_diff(now) < FIRST_ATTEMPT_WITHIN);
+        let mut receivers = self.delivered.keys();
+        receivers.any(|receiver| self.is_firing_at(receiver) || (is_new && !timeline.has_failed(receiver)))
     }
 
     /// The message that a receiver has yet to get.

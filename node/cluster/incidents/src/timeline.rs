@@ -153,6 +153,12 @@ impl Timeline {
         }
     }
 
+    /// Whether the last attempt to notify this receiver has failed.
+    pub(crate) fn has_failed(&self, receiver: &str) -> bool {
+        let last = self.0.iter().rfind(|event| event.receiver() == Some(receiver));
+        last.is_some_and(|event| event.kind == EventKind::NotificationFailed)
+    }
+
     pub(crate) fn last_change(&self) -> Option<&Event> {
         self.0.iter().rfind(|event| event.is_change_of_state())
     }

@@ -42,8 +42,8 @@ use crate::write::router::Router;
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
 use backend::querier::{
-    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, CountsAnswer, CountsQuery, ExportQuery, Incident,
-    IncidentsQuery, MetricsAnswer, MetricsQuery, OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery,
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, CountsAnswer, CountsQuery, ExportQuery, IncidentsQuery,
+    MetricsAnswer, MetricsQuery, OpenIncident, OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery,
     SurveyAnswer, SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
 };
 use context::NodeContext;
@@ -390,7 +390,11 @@ impl Querier for Reader {
         })
     }
 
-    fn open_incidents(&self, tenant: TenantId, patience: Duration) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
+    fn open_incidents(
+        &self,
+        tenant: TenantId,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<Vec<OpenIncident>, ApiError>> {
         Box::pin(async move {
             self.incidents
                 .scrape(self, &tenant, patience)
@@ -399,7 +403,7 @@ impl Querier for Reader {
         })
     }
 
-    fn all_open_incidents(&self) -> BoxFuture<'_, Result<BTreeMap<TenantId, Vec<Incident>>, ApiError>> {
+    fn all_open_incidents(&self) -> BoxFuture<'_, Result<BTreeMap<TenantId, Vec<OpenIncident>>, ApiError>> {
         Box::pin(async { self.incidents.scrape_all(self).await.map_err(unavailable) })
     }
 

@@ -313,6 +313,42 @@ async fn a_namespace_that_is_affected_later_gets_its_alert_and_a_new_leader_reso
 }
 
 #[tokio::test]
+async fn a_scrape_says_whether_a_receiver_is_told_of_the_root_cause() {
+    let webhook = TestReceiver::start(&[]);
+    // Before the first attempt, after it, and minutes later.
+    for (fields, is_sending, expected) in [
+        (json!({}), true, [true, true, true]),
+        (json!({"environments": ["prod"]}), true, [true, true, true]),
+        (json!({}), false, [true, true, false]),
+        (json!({"url_file": "/missing"}), true, [true, false, false]),
+        (json!({"opt_in": true}), true, [false; 3]),
+        (json!({"topics": ["errors"]}), true, [false; 3]),
+        (json!({"tenants": ["other"]}), true, [false; 3]),
+        (json!({"environments": ["staging"]}), true, [false; 3]),
+        (json!({"namespaces": ["other"]}), true, [false; 3]),
+        // It is told of an affected service only.
+        (json!({"services": ["web"]}), true, [false; 3]),
+    ] {
+        let mut receiver = json!({"name": "oncall", "url_file": webhook.url_file()});
+        receiver
+            .as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
+        let mut cluster = Cluster::new(Some(true));
+        let mut notifier = cluster.notifier(receiver);
+        let monitor = cluster.monitor();
+        let is_notified = async || monitor.scrape(&cluster, &tenant(0), PATIENCE).await.unwrap()[0].is_notified;
+        let before = is_notified().await;
+        if is_sending {
+            notifier.deliver(&monitor, &cluster).await.ok();
+        }
+        let after = is_notified().await;
+        cluster.clock.advance(Duration::from_secs(120));
+        assert_eq!([before, after, is_notified().await], expected, "{fields}");
+    }
+}
+
+#[tokio::test]
 async fn retry_after_sets_the_pause_and_the_record_has_a_repeated_failure_once() {
     const LIMITED: &str = "429 X\r\nretry-after: 90";
     let chat = TestReceiver::start(&[LIMITED, LIMITED]);
@@ -447,6 +483,7 @@ async fn without_the_timer_only_a_scrape_detects_and_stores_the_incident() {
     cluster.rounds(&monitor, 5).await;
     assert!(cluster.runs.lock().is_empty());
     let open = monitor.scrape(&cluster, &tenant(0), PATIENCE).await.unwrap();
+    let open = Vec::from_iter(open.into_iter().map(|open| open.incident));
     let file = cluster.store.get("incidents/team%280%29.json").await.unwrap();
     assert_eq!(serde_json::from_slice::<Watch>(&file).unwrap().open_incidents(), open);
     assert_eq!(open.len(), 1);

@@ -20,7 +20,7 @@ use crate::api::run::execution::Timeout;
 use crate::api::run::partial::Audience;
 use crate::api::run::query_log::Asked;
 use backend::api_error::ApiError;
-use backend::querier::Incident;
+use backend::querier::OpenIncident;
 
 const SCRAPE_TIMEOUT: &str = "x-prometheus-scrape-timeout-seconds";
 /// All scrapers share the incidents, so a hasty one must not leave them unexplained.
@@ -109,7 +109,8 @@ fn patience(headers: &HeaderMap, query_timeout: Duration) -> Duration {
 }
 
 /// The label is not `namespace`, which Prometheus sets to that of the scraped pod.
-fn incident_gauges(tenant: &str, incident: &Incident) -> [span_metrics::Series; 3] {
+fn incident_gauges(tenant: &str, open: &OpenIncident) -> [span_metrics::Series; 4] {
+    let incident = &open.incident;
     let impact = incident.present_impact();
     let cause = &incident.cause;
     let labels = [
@@ -127,6 +128,7 @@ fn incident_gauges(tenant: &str, incident: &Incident) -> [span_metrics::Series; 
         ("vivace_change", 1.0),
         ("vivace_change_affected_ratio", impact.share),
         ("vivace_change_affected_per_second", impact.per_second),
+        ("vivace_change_notified", f64::from(open.is_notified)),
     ];
     values.map(|(name, value)| span_metrics::Series {
         name: name.into(),
