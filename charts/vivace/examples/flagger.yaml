@@ -1,7 +1,17 @@
-# Flagger rolls a canary back when its traces fail, and promotes it only after they pass: see docs/query/rollouts.md.
-# The TracingCluster is tracing/main. Flagger reads no Secret for a webhook, so the token is the password in the URLs:
-#   TRACING_TOKEN=$(kubectl get secret trc-main-read -n tracing -o jsonpath='{.data.token}' | base64 -d) envsubst <flagger.yaml | kubectl apply -f -
-# Flux fills it in with postBuild.substituteFrom. Everybody who may read this Canary can then read the traces.
+# Flagger advances and promotes a canary only while its traces pass: see docs/query/rollouts.md.
+# The TracingCluster is tracing/main. Flagger reads the token from the Secret beside this template, which all Canaries share.
+apiVersion: flagger.app/v1beta1
+kind: MetricTemplate
+metadata:
+  name: traces
+  namespace: tracing
+spec:
+  provider:
+    type: prometheus # a node answers in its format; no Prometheus is needed
+    address: "http://main-query.tracing:3200/api/compare"
+    secretRef: {name: trc-main-read}
+  query: "{{ namespace }}/{{ target }}"
+---
 apiVersion: flagger.app/v1beta1
 kind: Canary
 metadata:
@@ -12,16 +22,10 @@ spec:
   service: {port: 50051}
   analysis:
     interval: 1m
-    threshold: 1
+    threshold: 12 # checks without a pass before the rollback; verdicts come after minutes 3, 5 and 10
     stepWeight: 10
     maxWeight: 50
-    webhooks:
+    metrics:
       - name: traces
-        type: rollout
-        url: "http://flagger:${TRACING_TOKEN}@main-query.tracing:3200/api/compare?ok=pass,inconclusive"
-        timeout: 30s
-        retries: 4 # a store that does not answer counts as a failed check
-      - name: traces-passed
-        type: confirm-promotion
-        url: "http://flagger:${TRACING_TOKEN}@main-query.tracing:3200/api/compare?ok=pass"
-        timeout: 30s
+        templateRef: {name: traces, namespace: tracing}
+        thresholdRange: {min: 1}

@@ -795,6 +795,25 @@ Comparison:
     versions: {type: array, items: {$ref: "#/components/schemas/PodVersion"}, description: The newest first.}
     findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: The most important first.}
     operations: {type: array, items: {$ref: "#/components/schemas/ComparedOperation"}}
+CanaryMetric:
+  type: object
+  description: An instant vector of Prometheus' query API.
+  required: [status, data]
+  properties:
+    status: {type: string, enum: [success]}
+    data: {$ref: "#/components/schemas/CanaryVector"}
+CanaryVector:
+  type: object
+  required: [resultType, result]
+  properties:
+    resultType: {type: string, enum: [vector]}
+    result: {type: array, items: {$ref: "#/components/schemas/CanarySample"}}
+CanarySample:
+  type: object
+  required: [metric, value]
+  properties:
+    metric: {type: object, additionalProperties: {type: string}, description: The labels `verdict` and `message`.}
+    value: {type: array, items: {anyOf: [{type: integer, format: int64}, {type: string}]}, description: 'The time 0 and the value "1".'}
 Outcome:
   type: object
   required: [verdict, message]

@@ -480,6 +480,17 @@ paths:
       responses:
         "200": {description: The verdict and its findings., content: {application/json: {schema: {$ref: "#/components/schemas/Comparison"}}}}
         default: *error
+  /api/compare/api/v1/query:
+    get:
+      tags: [Comparisons]
+      operationId: queryCanaryMetric
+      summary: The verdict on a rollout, for a MetricTemplate of Flagger with the provider `prometheus`
+      parameters:
+        - {name: query, in: query, required: true, description: "`NAMESPACE/NAME` of the Canary's Deployment, and after a `?` any parameters of `/api/compare`. Without `ok`, any verdict but `pass` is 409.", schema: *text, example: vector(1)}
+        - *tenant
+      responses:
+        "200": {description: "One sample with the value 1.", content: {application/json: {schema: {$ref: "#/components/schemas/CanaryMetric"}}}}
+        default: *error
   /api/usage:
     get:
       tags: [A tenant's state]

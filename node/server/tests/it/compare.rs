@@ -71,6 +71,27 @@ fn paths(example: &str) -> Vec<&str> {
         .collect()
 }
 
+const FLAGGER_EXAMPLE: &str = include_str!("../../../../charts/vivace/examples/flagger.yaml");
+
+/// Asks as Flagger's provider `prometheus` does. Returns the sample's value, or the status and text of an error.
+async fn canary_metric(node: &Running, query: &str) -> Result<String, String> {
+    let url = format!("http://{}{}/api/v1/query", node.http, paths(FLAGGER_EXAMPLE)[0]);
+    let url = reqwest::Url::parse_with_params(&url, [("query", query)]).unwrap();
+    let response = new_client().get(url).send().await.unwrap();
+    let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
+    if status >= 400 {
+        return Err(format!("{status} {text}"));
+    }
+    let answer: Value = serde_json::from_str(&text).unwrap();
+    Ok(answer["data"]["result"][0]["value"][1].as_str().unwrap().to_owned())
+}
+
+#[test]
+fn flaggers_example_leaves_the_token_in_its_secret() {
+    assert!(FLAGGER_EXAMPLE.contains("secretRef: {name: trc-main-read}"));
+    assert!(!FLAGGER_EXAMPLE.contains('@'));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_client_gets_the_verdict() {
     let folder = tempfile::tempdir().unwrap();
@@ -89,7 +110,14 @@ async fn every_client_gets_the_verdict() {
     .await;
 
     let argo = paths(include_str!("../../../../charts/vivace/examples/argo-rollouts.yaml"))[0];
-    let flagger = paths(include_str!("../../../../charts/vivace/examples/flagger.yaml"));
+    let flagger = ["/api/compare?ok=pass,inconclusive", "/api/compare?ok=pass"];
+    assert_eq!(canary_metric(&node, "vector(1)").await, Ok("1".to_owned()));
+    assert!(
+        canary_metric(&node, "up")
+            .await
+            .unwrap_err()
+            .starts_with("400 invalid query")
+    );
     for (service, [old, new], verdict, codes, status) in [
         ("catalog", ["aaaaaaaa", "bbbbbbbb"], "fail", [409, 409], 1),
         ("fulfilment", ["cccccccc", "dddddddd"], "pass", [200, 200], 0),
@@ -103,6 +131,19 @@ async fn every_client_gets_the_verdict() {
             let canary = json!({"name": service, "namespace": "shop", "phase": "Progressing", "checksum": "1"});
             let (got, text) = post(&node, &format!("{path}&old={old}"), canary).await;
             assert!(got == code && text.contains(verdict), "{path}: {got} {text}");
+        }
+        let query = FLAGGER_EXAMPLE.lines().find_map(|line| line.strip_prefix("  query: "));
+        let query = query
+            .unwrap()
+            .trim_matches('"')
+            .replace("{{ namespace }}", "shop")
+            .replace("{{ target }}", service);
+        match canary_metric(&node, &format!("{query}?old={old} ")).await {
+            Ok(value) => assert_eq!([verdict, &value], ["pass", "1"]),
+            Err(text) => assert!(
+                verdict != "pass" && text.starts_with(&format!("409 {verdict}: ")),
+                "{text}"
+            ),
         }
         let (got, text) = command(&node, service).await;
         assert!(

@@ -139,6 +139,11 @@ fn questions() -> Vec<Question> {
         ask("/api/calltree", "?since=1h&q={}", plain),
         ask("/api/instrumentation", "?since=1h", plain),
         ask("/api/compare", "?since=1h&service=shop", Form::Says("inconclusive")),
+        ask(
+            "/api/compare/api/v1/query",
+            "?query=shop/shop?ok=inconclusive",
+            Form::Says("not all traces could be read"),
+        ),
         ask("/api/changes", "?since=1h", Form::Says("inconclusive")),
         ask("/api/export", &export, Form::Error),
         posted(

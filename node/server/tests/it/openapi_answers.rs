@@ -319,6 +319,8 @@ async fn ask_for_comparisons(audit: &mut Audit, node: &Running) {
     let paths = [
         "/api/compare?service=catalog",
         "/api/compare?q={status=error}",
+        "/api/compare/api/v1/query?query=shop/catalog?ok=pass,fail,inconclusive",
+        "/api/compare/api/v1/query?query=vector(1)",
         "/api/changes",
         "/api/changes?since=2m",
     ];

@@ -252,6 +252,11 @@ impl Question {
                 "/api/compare",
                 &[("service", &self.service), ("new", "2"), ("old", "1")],
             ),
+            Request::get(
+                "/api/compare/api/v1/query",
+                "/api/compare/api/v1/query",
+                &[("query", "shop/cart?ok=pass,fail,inconclusive")],
+            ),
             self.within("/api/changes", &[filter]),
             self.within("/api/calltree", &[filter]),
             self.within("/api/instrumentation", &[filter]),

@@ -39,7 +39,7 @@ pub(crate) use self::counts::{
     Counted, CountsParams, ErrorsParams, NamedDuration, parse_counts, parse_errors, parse_request_gauges,
 };
 pub(crate) use self::incidents::parse_incidents;
-pub(crate) use compare::{Canary, parse_changes, parse_compare};
+pub(crate) use compare::{Canary, CompareParams, parse_canary_metric, parse_changes, parse_compare};
 pub(crate) use ignored::{TempoQuery, ignored_header};
 pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};
 pub(crate) use pick::{parse_classify, parse_pick};

@@ -306,6 +306,16 @@ impl Round {
             ),
             within("/api/compare", &filter),
             within("/api/compare", &[("service", self.service), ("new", "2"), ("old", "1")]),
+            {
+                let parameters = [
+                    filter[0],
+                    ("start", &start),
+                    ("end", &end),
+                    ("ok", "different,same,inconclusive"),
+                ];
+                let query = Ask::get("shop/pay", &parameters).path;
+                self.get("/api/compare/api/v1/query", &[("query", &query)])
+            },
             self.get("/api/changes", &[filter[0], ("start", &slow), ("end", &end)]),
         ]
     }

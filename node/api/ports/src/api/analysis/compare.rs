@@ -3,18 +3,25 @@
 //!
 //! Missing data is an inconclusive verdict and not an HTTP error, because Argo Rollouts aborts a rollout after repeated
 //! errors. Flagger reads only the status, so the parameter `ok` turns verdicts into 409.
+//!
+//! Flagger takes a token from a Secret only for a metrics provider, so the verdict is also served as a query of Prometheus.
 
 use ::http::{HeaderMap, HeaderValue, StatusCode};
+use comparison::answer::Outcome;
 use query::source::TimeRange;
+use serde_json::json;
 
 use crate::api::answer::{EncodedAnswer, plain};
-use crate::api::params::{Params, parse_changes, parse_compare, refuse};
+use crate::api::params::{CompareParams, Params, parse_canary_metric, parse_changes, parse_compare, refuse};
 use crate::api::run::caller::Caller;
 use crate::api::run::execution::Timeout;
 use crate::api::run::query_log::Asked;
 use crate::api::run::{AnalysisKey, Api};
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{ChangesQuery, CompareAnswer, CompareQuery, Compared, budget_limits};
+
+/// Flagger tests a provider of the type `prometheus` with this query.
+const ONLINE_QUERY: &str = "vector(1)";
 
 impl Api {
     /// `body` is empty, or the payload of a Flagger webhook.
@@ -29,6 +36,33 @@ impl Api {
         let canary =
             canary.map_err(|_| refuse("invalid body: JSON with the name and namespace of a Canary is expected"))?;
         let params = parse_compare(params, canary, &self.rules(&caller))?;
+        self.judge(&caller, params, json).await
+    }
+
+    /// The query of a MetricTemplate of Flagger. An accepted verdict has the value 1.
+    pub(crate) async fn canary_metric(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
+        let caller = self.caller(headers)?;
+        let one = |outcome: Option<&Outcome>| {
+            let labels = outcome.map_or_else(|| json!({}), |outcome| json!(outcome));
+            // Flagger ignores the sample's time.
+            let sample = json!({"metric": labels, "value": [0, "1"]});
+            json(&json!({"status": "success", "data": {"resultType": "vector", "result": [sample]}}))
+        };
+        let query = params.get("query").unwrap_or_default().trim();
+        if query == ONLINE_QUERY {
+            return one(None);
+        }
+        let params = parse_canary_metric(query, &self.rules(&caller))?;
+        self.judge(&caller, params, |answer| one(Some(&answer.result))).await
+    }
+
+    /// `encode` writes the answer if its verdict is among those of `ok`.
+    async fn judge(
+        &self,
+        caller: &Caller,
+        params: CompareParams,
+        encode: impl FnOnce(&CompareAnswer) -> Result<EncodedAnswer, ApiError>,
+    ) -> Result<EncodedAnswer, ApiError> {
         let asked = match &params.compared {
             Compared::Rollout(rollout) => Asked::new("rollout", rollout.service.clone(), Some(rollout.window)),
             Compared::Selection(of) => Asked::new("selection", Some(of.search.text().to_owned()), Some(of.window)),
@@ -43,7 +77,7 @@ impl Api {
             requests_max: self.settings.query.compare_requests_max as usize,
         };
         let answer = match self
-            .run_queued(&caller, Timeout::Metrics, asked, self.querier.compare(query))
+            .run_queued(caller, Timeout::Metrics, asked, self.querier.compare(query))
             .await
         {
             Err(error) if error.kind == Kind::Unavailable => incomplete(&error),
@@ -57,7 +91,7 @@ impl Api {
             encoded.status = StatusCode::CONFLICT;
             return Ok(encoded);
         }
-        json(&answer)
+        encode(&answer)
     }
 
     pub(crate) async fn changes(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {

@@ -82,6 +82,26 @@ pub(crate) fn parse_compare(
     })
 }
 
+/// `query` is `NAMESPACE/NAME` of a Canary's target, and after a `?` any parameters of `/api/compare`.
+pub(crate) fn parse_canary_metric(query: &str, rules: &Rules<'_>) -> Result<CompareParams, ApiError> {
+    let (target, params) = query.split_once('?').unwrap_or((query, ""));
+    let (namespace, name) = target
+        .split_once('/')
+        .filter(|(namespace, name)| !namespace.is_empty() && !name.is_empty())
+        .ok_or_else(|| refuse("invalid query: NAMESPACE/NAME of a Deployment is expected"))?;
+    let canary = Canary {
+        name: name.to_owned(),
+        namespace: namespace.to_owned(),
+    };
+    let params = Params::parse(Some(params))?;
+    let mut parsed = parse_compare(&params, Some(canary), rules)?;
+    // Only a failed check keeps Flagger from promoting, so an inconclusive verdict has to be one.
+    if params.get("ok").is_none() {
+        parsed.ok = vec![Verdict::Pass];
+    }
+    Ok(parsed)
+}
+
 pub(crate) fn parse_changes(
     params: &Params,
     rules: &Rules<'_>,

@@ -115,6 +115,10 @@ static ROUTES: &[Route] = &[
         })
     })
     .for_views(),
+    Route::get("/api/compare/api/v1/query", READ, |api, request| {
+        later(async move { api.canary_metric(request.headers, &request.params()?).await })
+    })
+    .for_views(),
     Route::get("/api/changes", READ, |api, request| {
         later(async move { api.changes(request.headers, &request.params()?).await })
     })
