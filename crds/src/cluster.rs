@@ -123,7 +123,7 @@ pub enum DeletionPolicy {
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(extend("x-kubernetes-validations" = rules(cluster_rules())))]
+#[schemars(extend("x-kubernetes-validations" = rules([cluster_rules(), crate::omissions::of_cluster()].concat())))]
 pub struct TracingClusterSpec {
     /// Version of the nodes. At least 0.5.0. Default: the operator's own version. Change: rolling restart, one node at a
     /// time; at most one minor version up, and down only until the new version's formats are finalised.
@@ -405,7 +405,6 @@ fn cluster_rules() -> Vec<Rule> {
             ),
         ),
         immutable("persistence.accessModes", "['ReadWriteOnce']", "is fixed at creation"),
-        crate::protective::redaction_stays(),
         rule(
             FORBIDDEN,
             ".auth.access.mode",

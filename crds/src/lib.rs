@@ -15,6 +15,7 @@ pub mod admission;
 pub mod classification;
 pub mod cluster;
 mod definition;
+mod omissions;
 pub mod protective;
 pub mod quantity;
 pub mod reference;

@@ -3,14 +3,13 @@
 //! The API server drops a null silently unless the field is `nullable`. So these fields are, and a rule refuses the null:
 //! none is ever stored. A client-side `kubectl apply` removes nulls before it sends the object, and unknown fields are
 //! pruned unless the client asks for strict validation. Both remain in its annotation, where [`slips`] finds them.
+//! A merge patch leaves no trace of either, so `omissions` compares an update with the stored object.
 
 use std::sync::LazyLock;
 
 use kube::{Resource, ResourceExt as _};
 use serde::Serialize;
 use serde_json::{Value, json};
-
-use crate::rule::{FORBIDDEN, rule};
 
 /// The ends of the fields' paths. `*` stands for the values of a map.
 const FIELDS: [&str; 25] = [
@@ -88,28 +87,6 @@ pub(crate) fn refuse_nulls(schema: &mut Value, path: &str) {
         .unwrap_or_default();
     rules.push(json!({"rule": expression, "message": format!("{subject} {NO_VALUE}")}));
     schema["x-kubernetes-validations"] = rules.into();
-}
-
-/// The rule that no grant loses its view by omission, which is all that a merge patch leaves of a null.
-pub(crate) fn views_stay() -> kube::core::Rule {
-    rule(
-        FORBIDDEN,
-        ".grants",
-        "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans",
-        "!has(self.grants) || !has(oldSelf.grants) || oldSelf.grants.all(old, self.grants.all(grant, grant.name != old.name || \
-         ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0))))",
-    )
-}
-
-/// The rule that a spec does not lose its rules of redaction by omission.
-pub(crate) fn redaction_stays() -> kube::core::Rule {
-    rule(
-        FORBIDDEN,
-        ".limits.redact",
-        "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them",
-        "!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact) == 0 || \
-         (has(self.limits) && has(self.limits.redact))",
-    )
 }
 
 /// A protective field that was applied without a value, or an unknown field beside one.

@@ -36,15 +36,20 @@ pub(crate) fn rules(rules: impl IntoIterator<Item = Rule>) -> Value {
     serde_json::to_value(rules).expect("rules are text")
 }
 
-/// CEL for the value at `path` below `root`, or `default` where any part of the path is absent.
-pub(crate) fn value(root: &str, path: &str, default: &str) -> String {
+/// CEL for whether every part of `path` below `root` is present.
+pub(crate) fn present(root: &str, path: &str) -> String {
     let mut present = Vec::new();
     let mut at = root.to_owned();
     for part in path.split('.') {
         at = format!("{at}.{part}");
         present.push(format!("has({at})"));
     }
-    format!("({} ? {at} : {default})", present.join(" && "))
+    present.join(" && ")
+}
+
+/// CEL for the value at `path` below `root`, or `default` where any part of the path is absent.
+pub(crate) fn value(root: &str, path: &str, default: &str) -> String {
+    format!("({} ? {root}.{path} : {default})", present(root, path))
 }
 
 /// A rule that makes a field immutable; `absent` is the CEL value for "not set". The rule is placed above the field's

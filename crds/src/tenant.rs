@@ -80,7 +80,7 @@ pub struct ClusterReference {
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(extend("x-kubernetes-validations" = rules(tenant_rules())))]
+#[schemars(extend("x-kubernetes-validations" = rules([tenant_rules(), crate::omissions::of_tenant()].concat())))]
 pub struct TracingTenantSpec {
     /// The cluster. Required.
     pub cluster_ref: ClusterReference,
@@ -183,7 +183,6 @@ section! {
 
 section! {
     /// Identities that have access besides the tokens in the tenant's Secrets, unless the cluster's auth.access.mode is Open.
-    #[schemars(extend("x-kubernetes-validations" = rules([crate::protective::views_stay()])))]
     pub struct TenantAccess {
         /// ServiceAccounts of its own namespace whose pods may send spans, * for all. They present a projected token
         /// with the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Default: none. Change: live.
@@ -303,6 +302,5 @@ fn tenant_rules() -> Vec<Rule> {
     vec![
         rule(FORBIDDEN, ".clusterRef", same, "self.clusterRef == oldSelf.clusterRef"),
         immutable("tenantId", "''", same),
-        crate::protective::redaction_stays(),
     ]
 }

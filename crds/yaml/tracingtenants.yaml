@@ -213,11 +213,6 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .grants
-                  message: "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans"
-                  reason: FieldValueForbidden
-                  rule: "!has(self.grants) || !has(oldSelf.grants) || oldSelf.grants.all(old, self.grants.all(grant, grant.name != old.name || ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0))))"
               clusterRef:
                 description: The cluster. Required.
                 properties:
@@ -870,7 +865,60 @@ spec:
             - fieldPath: .limits.redact
               message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
               reason: FieldValueForbidden
-              rule: "!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact) == 0 || (has(self.limits) && has(self.limits.redact))"
+              rule: >-
+                (has(self.limits) && has(self.limits.redact)) || !(has(oldSelf.limits) &&
+                has(oldSelf.limits.redact) && size(oldSelf.limits.redact) > 0)
+            - fieldPath: .retention.erase
+              message: "omitting the rules would end their erasure, and could be a mistake: write erase: [] to remove them"
+              reason: FieldValueForbidden
+              rule: >-
+                (has(self.retention) && has(self.retention.erase)) || !(has(oldSelf.retention)
+                && has(oldSelf.retention.erase) && size(oldSelf.retention.erase) > 0)
+            - fieldPath: .retention.keep
+              message: "omitting the rules could delete their traces, and could be a mistake: write keep: [] to remove them"
+              reason: FieldValueForbidden
+              rule: >-
+                (has(self.retention) && has(self.retention.keep)) || !(has(oldSelf.retention)
+                && has(oldSelf.retention.keep) && size(oldSelf.retention.keep) > 0 && true)
+            - fieldPath: .retention.keepPercent
+              message: "omitting it could delete the sampled traces, and could be a mistake: write keepPercent: 0 for that"
+              reason: FieldValueForbidden
+              rule: >-
+                (has(self.retention) && has(self.retention.keepPercent)) ||
+                !(has(oldSelf.retention) && has(oldSelf.retention.keepPercent) &&
+                double(oldSelf.retention.keepPercent) > 0.0 && true)
+            - fieldPath: .access.grants
+              message: "omitting the grants would end their views, and could be a mistake: write grants: [] to remove them"
+              reason: FieldValueForbidden
+              rule: "(has(self.access) && has(self.access.grants)) || !(has(oldSelf.access) && has(oldSelf.access.grants) && oldSelf.access.grants.exists(grant, has(grant.spans) || (has(grant.hide) ? size(grant.hide) : 0) > 0))"
+            - fieldPath: .access.grants
+              message: "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans"
+              reason: FieldValueForbidden
+              rule: "!(has(self.access) && has(self.access.grants) && has(oldSelf.access) && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old, self.access.grants.all(grant, grant.name != old.name || ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0)))))"
+            - fieldPath: .access.grants
+              message: "a grant would fix fewer attributes of resource, which could be a mistake: rename the grant for that"
+              reason: FieldValueForbidden
+              rule: "!(has(self.access) && has(self.access.grants) && has(oldSelf.access) && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old, self.access.grants.all(grant, grant.name != old.name || ((has(grant.resource) ? size(grant.resource) : 0) >= (has(old.resource) ? size(old.resource) : 0)))))"
+            - fieldPath: .access.grants
+              message: "a grant's jwt would lose its subject or a claim, which could be a mistake: rename the grant for that"
+              reason: FieldValueForbidden
+              rule: "!(has(self.access) && has(self.access.grants) && has(oldSelf.access) && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old, self.access.grants.all(grant, grant.name != old.name || (!has(grant.jwt) || !has(old.jwt) || (has(grant.jwt.subject) ? 1 : 0) + (has(grant.jwt.claims) ? size(grant.jwt.claims) : 0) >= (has(old.jwt.subject) ? 1 : 0) + (has(old.jwt.claims) ? size(old.jwt.claims) : 0)))))"
+            - fieldPath: .retention.default
+              message: "omitting it could delete more, and could be a mistake: write the cluster's value for that"
+              reason: FieldValueForbidden
+              rule: >-
+                (has(self.retention) && has(self.retention.default)) ||
+                !(has(oldSelf.retention) && has(oldSelf.retention.default) && true)
+            - fieldPath: .retention.thinAfter
+              message: "omitting it could delete more, and could be a mistake: write the cluster's value for that"
+              reason: FieldValueForbidden
+              rule: >-
+                (has(self.retention) && has(self.retention.thinAfter)) ||
+                !(has(oldSelf.retention) && has(oldSelf.retention.thinAfter) && true)
+            - fieldPath: .access.readers
+              message: "a reader would lose its subject or a claim, which could be a mistake: add the new reader first, and remove the old one in a later change"
+              reason: FieldValueForbidden
+              rule: "!(has(self.access) && has(self.access.readers) && has(oldSelf.access) && has(oldSelf.access.readers)) || (oldSelf.access.readers.all(old, old in self.access.readers || self.access.readers.all(reader, reader in oldSelf.access.readers || reader.issuer != old.issuer || (has(reader.subject) ? 1 : 0) + (has(reader.claims) ? size(reader.claims) : 0) >= (has(old.subject) ? 1 : 0) + (has(old.claims) ? size(old.claims) : 0))))"
             - message: "limits or retention has no value: write one, or remove the key"
               rule: >-
                 size(dyn(self)) == size([has(self.access), has(self.clusterRef),

@@ -231,7 +231,6 @@ impl Restriction {
         "!has(self.issuers) || self.issuers.all(issuer, !has(issuer.tokenHeader) || \
          !(issuer.tokenHeader.lowerAscii() in ['authorization', 'x-scope-orgid', 'content-type']))",
     ),
-    crate::protective::views_stay(),
 ])))]
 pub struct Access {
     /// The treatment of requests without a valid token. Write it with auth.mode Header or outside exposure. Default:

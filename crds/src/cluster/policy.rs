@@ -20,6 +20,10 @@ pub(crate) fn at_least_an_hour(field: &str) -> Rule {
     )
 }
 
+fn is_default_retention(period: &Period) -> bool {
+    *period == Retention::default().default
+}
+
 section! {
     /// How long spans are kept.
     #[schemars(extend("x-kubernetes-validations" = rules([
@@ -37,7 +41,9 @@ section! {
         at_least_an_hour("thinAfter"),
     ])))]
     pub struct Retention {
-        /// Retention of tenants that set none. Change: live.
+        /// Retention of tenants that set none. Default: 14d. Change: live.
+        // The schema has no default, which would hide from the rules that the field was omitted.
+        #[serde(skip_serializing_if = "is_default_retention")]
         default: Period = Period::new("14d"),
         /// Longest retention of a TracingTenant; a longer one is clamped, which the tenant's status reports.
         /// Default: no bound. Change: live.

@@ -73,6 +73,78 @@ const CLUSTER: &[Case] = &[
         "{auth: {access: {mode: Required, grants: [{name: a, roles: [Read], hide: []}]}}}",
         "{auth: {access: {mode: Required, grants: [{name: a, roles: [Read]}]}}}",
     ),
+    changed(
+        "spec.retention.erase: omitting the rules",
+        "{retention: {erase: [x]}}",
+        "{retention: {erase: []}}",
+        "{}",
+    ),
+    changed(
+        "spec.retention.keep: omitting the rules",
+        "{retention: {thinAfter: 2d, keep: [x], keepPercent: 1}}",
+        "{retention: {thinAfter: 2d, keep: [], keepPercent: 1}}",
+        "{retention: {thinAfter: 2d, keepPercent: 1}}",
+    ),
+    changed(
+        "spec.retention.keepPercent: omitting it",
+        "{retention: {thinAfter: 2d, keep: [x], keepPercent: 1}}",
+        "{retention: {thinAfter: 2d, keep: [x], keepPercent: 0}}",
+        "{retention: {thinAfter: 2d, keep: [x]}}",
+    ),
+    changed(
+        "spec.auth.access.grants: omitting the grants",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], spans: x}]}}}",
+        "{auth: {access: {grants: []}}}",
+        "{}",
+    ),
+    changed(
+        "spec.auth.access.grants: a grant would fix fewer",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], resource: {a: b, c: d}}]}}}",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], resource: {a: b, e: f}}]}}}",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], resource: {a: b}}]}}}",
+    ),
+    changed(
+        "spec.auth.access.grants: a grant's jwt would lose",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, subject: s, claims: {a: b}}}]}}}",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, subject: '*', claims: {a: b}}}]}}}",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, claims: {a: b}}}]}}}",
+    ),
+    changed(
+        "spec.auth.access.grants: a grant's jwt would lose",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, subject: s, claims: {a: b}}}]}}}",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write]}]}}}",
+        "{auth: {access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, subject: s, claims: {}}}]}}}",
+    ),
+    changed(
+        "spec.retention.keep: omitting the rules",
+        "{retention: {thinAfter: 2d, keep: [x]}}",
+        "{}",
+        "{auth: {mode: Header, access: {mode: Required}}}",
+    ),
+    changed(
+        "spec.retention.default: omitting it would shorten",
+        "{retention: {default: 15d}}",
+        "{retention: {default: 14d}}",
+        "{retention: {}}",
+    ),
+    changed(
+        "spec.auth: omitting it would merge",
+        "{auth: {mode: Header, access: {mode: ProtectReads}}}",
+        "{auth: {mode: None}}",
+        "{}",
+    ),
+    changed(
+        "spec.auth.tenancy.namespaceSelector: would lose",
+        "{auth: {tenancy: {namespaceSelector: {matchLabels: {a: b}}}}}",
+        "{auth: {tenancy: {namespaceSelector: {matchExpressions: [{key: kubernetes.io/metadata.name, operator: Exists}]}}}}",
+        "{auth: {tenancy: {namespaceSelector: {matchLabels: {}}}}}",
+    ),
+    changed(
+        "spec.auth.access.senderNamespaceSelector: would lose",
+        "{auth: {access: {senderNamespaceSelector: {matchExpressions: [{key: a, operator: Exists}, {key: kubernetes.io/metadata.name, operator: Exists}]}}}}",
+        "{auth: {access: {senderNamespaceSelector: {matchLabels: {a: b}}}}}",
+        "{auth: {access: {senderNamespaceSelector: {}}}}",
+    ),
     created(
         "spec.replicas: leave replicas out",
         "{autoscaling: {mode: Operator}}",
@@ -528,6 +600,72 @@ const TENANT: &[Case] = &[
         "{clusterRef: {name: main}, limits: {}}",
     ),
     changed(
+        "spec.retention.erase: omitting the rules",
+        "{clusterRef: {name: main}, retention: {erase: [x]}}",
+        "{clusterRef: {name: main}, retention: {erase: []}}",
+        "{clusterRef: {name: main}}",
+    ),
+    changed(
+        "spec.retention.keep: omitting the rules",
+        "{clusterRef: {name: main}, retention: {keep: [x], keepPercent: 1}}",
+        "{clusterRef: {name: main}, retention: {keep: [], keepPercent: 1}}",
+        "{clusterRef: {name: main}, retention: {keepPercent: 1}}",
+    ),
+    changed(
+        "spec.retention.keepPercent: omitting it",
+        "{clusterRef: {name: main}, retention: {keep: [x], keepPercent: 1}}",
+        "{clusterRef: {name: main}, retention: {keep: [x], keepPercent: 0}}",
+        "{clusterRef: {name: main}, retention: {keep: [x]}}",
+    ),
+    changed(
+        "spec.access.grants: omitting the grants",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], spans: x}]}}",
+        "{clusterRef: {name: main}, access: {grants: []}}",
+        "{clusterRef: {name: main}}",
+    ),
+    changed(
+        "spec.access.grants: a grant would fix fewer",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], resource: {a: b, c: d}}]}}",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], resource: {a: b, e: f}}]}}",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], resource: {a: b}}]}}",
+    ),
+    changed(
+        "spec.access.grants: a grant's jwt would lose",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, subject: s, claims: {a: b}}}]}}",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, subject: '*', claims: {a: b}}}]}}",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, claims: {a: b}}}]}}",
+    ),
+    changed(
+        "spec.access.grants: a grant's jwt would lose",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, subject: s, claims: {a: b}}}]}}",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write]}]}}",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read, Write], jwt: {issuer: kubernetes, subject: s, claims: {}}}]}}",
+    ),
+    changed(
+        "spec.retention.default: omitting it could",
+        "{clusterRef: {name: main}, retention: {default: 90d}}",
+        "{clusterRef: {name: main}, retention: {default: 14d}}",
+        "{clusterRef: {name: main}}",
+    ),
+    changed(
+        "spec.retention.thinAfter: omitting it could",
+        "{clusterRef: {name: main}, retention: {thinAfter: 9d}}",
+        "{clusterRef: {name: main}, retention: {thinAfter: 2d}}",
+        "{clusterRef: {name: main}}",
+    ),
+    changed(
+        "spec.access.readers: a reader would lose",
+        "{clusterRef: {name: main}, access: {readers: [{issuer: a, subject: s, claims: {b: c}}]}}",
+        "{clusterRef: {name: main}, access: {readers: [{issuer: a, subject: s, claims: {b: c}}, {issuer: a, subject: s}]}}",
+        "{clusterRef: {name: main}, access: {readers: [{issuer: a, subject: s}]}}",
+    ),
+    changed(
+        "spec.access.readers: a reader would lose",
+        "{clusterRef: {name: main}, access: {readers: [{issuer: a, subject: s, claims: {b: c}}, {issuer: a, subject: t}]}}",
+        "{clusterRef: {name: main}, access: {readers: [{issuer: a, subject: t}]}}",
+        "{clusterRef: {name: main}, access: {readers: [{issuer: a, claims: {b: c}}, {issuer: a, subject: t}]}}",
+    ),
+    changed(
         "spec.access.grants: a grant would lose",
         "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read], spans: x}]}}",
         "{clusterRef: {name: main}, access: {grants: [{name: b, roles: [Read]}]}}",
@@ -619,6 +757,14 @@ fn a_stored_cluster_without_a_written_mode_can_be_edited() {
         assert!(admission(0).admit(edited.clone(), None).is_err(), "{fault}");
         assert_eq!(admission(0).admit(edited, Some(&stored)).err(), None, "{fault}");
     }
+}
+
+#[test]
+fn a_field_that_protects_nothing_can_be_omitted() {
+    let old = "{retention: {default: 14d, thinAfter: 2d, keep: [x], keepPercent: 1, erase: []}, \
+               auth: {tenancy: {namespaceSelector: {matchLabels: {a: b}}}, access: {grants: [{name: a, roles: [Read]}]}}}";
+    let old = admission(0).admit(cluster(old, "main"), None).unwrap();
+    assert_eq!(admission(0).admit(cluster("{}", "main"), Some(&old)).err(), None);
 }
 
 #[test]

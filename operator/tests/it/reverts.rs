@@ -73,13 +73,24 @@ const MORE: &[&str] = &[
 const NEVER_ALONE: &str = "/storage/type";
 
 /// Fields whose former value is refused once another one is in effect, with the reason.
-const ONE_WAY: [(&str, &str); 2] = [
+const ONE_WAY: [(&str, &str); 11] = [
     (
         "/spec/limits/redact/",
         "rules of redaction are not removed by leaving them out",
     ),
     ("/spec/auth/access/", "a store is not opened by leaving a section out"),
+    ("/spec/auth/mode", "tenants are not merged by leaving a section out"),
+    ("/spec/retention/erase", "an erasure is not ended by leaving it out"),
+    ("/spec/retention/default", KEEPS_TRACES),
+    ("/spec/retention/thinAfter", KEEPS_TRACES),
+    ("/spec/retention/keep", KEEPS_TRACES),
+    ("/spec/access/grants/", KEEPS_CONDITIONS),
+    ("/spec/access/readers/0/subject", KEEPS_CONDITIONS),
+    ("/spec/access/readers/0/claims", KEEPS_CONDITIONS),
+    ("/spec/auth/tenancy/namespaceSelector/", KEEPS_CONDITIONS),
 ];
+const KEEPS_TRACES: &str = "traces are not deleted by leaving a field out";
+const KEEPS_CONDITIONS: &str = "access is not widened by leaving a condition out";
 
 /// A little over the default progress deadline, twice.
 const TICKS_MAX: usize = 600;

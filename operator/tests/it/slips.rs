@@ -266,6 +266,20 @@ async fn no_lost_object_or_label_deletes_or_shows_more() {
     }
 }
 
+/// A tenant without an entry would keep the rules that the nodes have stored.
+#[tokio::test]
+async fn a_tenant_that_ends_its_erasure_keeps_an_entry() {
+    let (kubernetes, _) = settled().await;
+    for erase in [json!(["{ .c = 1 }"]), json!([]), Value::Null] {
+        kubernetes.put(NEIGHBOUR, json!({"spec": {"retention": {"erase": erase}}}));
+        kubernetes.runs("a", "main", 1).await;
+        assert_eq!(
+            json!(kubernetes.settings("a", "main").limits.tenants["bank"].erase),
+            erase
+        );
+    }
+}
+
 #[tokio::test]
 async fn a_neighbours_prefix_and_a_copy_job_stop_no_revocation() {
     let (kubernetes, before) = settled().await;

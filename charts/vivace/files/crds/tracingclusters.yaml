@@ -401,10 +401,6 @@ spec:
                         in Authorization
                       reason: FieldValueInvalid
                       rule: "!has(self.issuers) || self.issuers.all(issuer, !has(issuer.tokenHeader) || !(issuer.tokenHeader.lowerAscii() in ['authorization', 'x-scope-orgid', 'content-type']))"
-                    - fieldPath: .grants
-                      message: "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans"
-                      reason: FieldValueForbidden
-                      rule: "!has(self.grants) || !has(oldSelf.grants) || oldSelf.grants.all(old, self.grants.all(grant, grant.name != old.name || ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0))))"
                   mode:
                     default: None
                     description: "How a tenant is recognised. Default: None. Change: rolling restart."
@@ -3117,7 +3113,6 @@ spec:
                 nullable: true
                 properties:
                   default:
-                    default: 14d
                     description: "Retention of tenants that set none. Default: 14d. Change: live."
                     maxLength: 35
                     minLength: 2
@@ -4005,10 +4000,6 @@ spec:
               message: is fixed at creation
               reason: FieldValueForbidden
               rule: "(has(self.persistence) && has(self.persistence.accessModes) ? self.persistence.accessModes : ['ReadWriteOnce']) == (has(oldSelf.persistence) && has(oldSelf.persistence.accessModes) ? oldSelf.persistence.accessModes : ['ReadWriteOnce'])"
-            - fieldPath: .limits.redact
-              message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
-              reason: FieldValueForbidden
-              rule: "!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact) == 0 || (has(self.limits) && has(self.limits.redact))"
             - fieldPath: .auth.access.mode
               message: "omitting Required would admit every sender, and could be a mistake: write ProtectReads for that"
               reason: FieldValueForbidden
@@ -4039,6 +4030,66 @@ spec:
               message: name the account that the nodes shall use, or let the operator create one
               reason: FieldValueRequired
               rule: "!has(self.serviceAccount) || !has(self.serviceAccount.create) || self.serviceAccount.create || (has(self.serviceAccount.name) && self.serviceAccount.name != '')"
+            - fieldPath: .limits.redact
+              message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
+              reason: FieldValueForbidden
+              rule: >-
+                (has(self.limits) && has(self.limits.redact)) || !(has(oldSelf.limits) &&
+                has(oldSelf.limits.redact) && size(oldSelf.limits.redact) > 0)
+            - fieldPath: .retention.erase
+              message: "omitting the rules would end their erasure, and could be a mistake: write erase: [] to remove them"
+              reason: FieldValueForbidden
+              rule: >-
+                (has(self.retention) && has(self.retention.erase)) || !(has(oldSelf.retention)
+                && has(oldSelf.retention.erase) && size(oldSelf.retention.erase) > 0)
+            - fieldPath: .retention.keep
+              message: "omitting the rules could delete their traces, and could be a mistake: write keep: [] to remove them"
+              reason: FieldValueForbidden
+              rule: "(has(self.retention) && has(self.retention.keep)) || !(has(oldSelf.retention) && has(oldSelf.retention.keep) && size(oldSelf.retention.keep) > 0 && (has(self.retention) && has(self.retention.thinAfter) || (has(self.auth) && has(self.auth.mode) ? self.auth.mode : 'None') == 'Header'))"
+            - fieldPath: .retention.keepPercent
+              message: "omitting it could delete the sampled traces, and could be a mistake: write keepPercent: 0 for that"
+              reason: FieldValueForbidden
+              rule: "(has(self.retention) && has(self.retention.keepPercent)) || !(has(oldSelf.retention) && has(oldSelf.retention.keepPercent) && double(oldSelf.retention.keepPercent) > 0.0 && (has(self.retention) && has(self.retention.thinAfter) || (has(self.auth) && has(self.auth.mode) ? self.auth.mode : 'None') == 'Header'))"
+            - fieldPath: .auth.access.grants
+              message: "omitting the grants would end their views, and could be a mistake: write grants: [] to remove them"
+              reason: FieldValueForbidden
+              rule: "(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants)) || !(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants) && oldSelf.auth.access.grants.exists(grant, has(grant.spans) || (has(grant.hide) ? size(grant.hide) : 0) > 0))"
+            - fieldPath: .auth.access.grants
+              message: "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans"
+              reason: FieldValueForbidden
+              rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants) && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants)) || (oldSelf.auth.access.grants.all(old, self.auth.access.grants.all(grant, grant.name != old.name || ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0)))))"
+            - fieldPath: .auth.access.grants
+              message: "a grant would fix fewer attributes of resource, which could be a mistake: rename the grant for that"
+              reason: FieldValueForbidden
+              rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants) && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants)) || (oldSelf.auth.access.grants.all(old, self.auth.access.grants.all(grant, grant.name != old.name || ((has(grant.resource) ? size(grant.resource) : 0) >= (has(old.resource) ? size(old.resource) : 0)))))"
+            - fieldPath: .auth.access.grants
+              message: "a grant's jwt would lose its subject or a claim, which could be a mistake: rename the grant for that"
+              reason: FieldValueForbidden
+              rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants) && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants)) || (oldSelf.auth.access.grants.all(old, self.auth.access.grants.all(grant, grant.name != old.name || (!has(grant.jwt) || !has(old.jwt) || (has(grant.jwt.subject) ? 1 : 0) + (has(grant.jwt.claims) ? size(grant.jwt.claims) : 0) >= (has(old.jwt.subject) ? 1 : 0) + (has(old.jwt.claims) ? size(old.jwt.claims) : 0)))))"
+            - fieldPath: .retention.default
+              message: "omitting it would shorten the retention, and could be a mistake: write default: 14d for that"
+              reason: FieldValueForbidden
+              rule: >-
+                (has(self.retention) && has(self.retention.default)) ||
+                !(has(oldSelf.retention) && has(oldSelf.retention.default) && (int('0' +
+                oldSelf.retention.default.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' +
+                oldSelf.retention.default.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' +
+                oldSelf.retention.default.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' +
+                oldSelf.retention.default.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' +
+                oldSelf.retention.default.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' +
+                oldSelf.retention.default.find('[0-9]+s').find('[0-9]+')) * 1) > 14 * 86400)
+            - fieldPath: .auth
+              message: "omitting it would merge the tenants, and could be a mistake: write auth.mode: None for that"
+              reason: FieldValueForbidden
+              rule: "(has(self.auth)) || !(has(oldSelf.auth) && (has(oldSelf.auth) && has(oldSelf.auth.mode) ? oldSelf.auth.mode : 'None') == 'Header')"
+            - fieldPath: .auth.tenancy.namespaceSelector
+              message: "would lose a requirement and select more namespaces, which could be a mistake: replace it with the expression {key: kubernetes.io/metadata.name, operator: Exists} for that"
+              reason: FieldValueForbidden
+              rule: "!(has(self.auth) && has(self.auth.tenancy) && has(self.auth.tenancy.namespaceSelector) && has(oldSelf.auth) && has(oldSelf.auth.tenancy) && has(oldSelf.auth.tenancy.namespaceSelector)) || ((has(self.auth.tenancy.namespaceSelector.matchLabels) ? size(self.auth.tenancy.namespaceSelector.matchLabels) : 0) + (has(self.auth.tenancy.namespaceSelector.matchExpressions) ? size(self.auth.tenancy.namespaceSelector.matchExpressions) : 0) >= (has(oldSelf.auth.tenancy.namespaceSelector.matchLabels) ? size(oldSelf.auth.tenancy.namespaceSelector.matchLabels) : 0) + (has(oldSelf.auth.tenancy.namespaceSelector.matchExpressions) ? size(oldSelf.auth.tenancy.namespaceSelector.matchExpressions.filter(one, one.key != 'kubernetes.io/metadata.name' || one.operator != 'Exists')) : 0))"
+            - fieldPath: .auth.access.senderNamespaceSelector
+              message: "would lose a requirement and select more namespaces, which could be a mistake: replace it with the expression {key: kubernetes.io/metadata.name, operator: Exists} for that"
+              reason: FieldValueForbidden
+              rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.senderNamespaceSelector) && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.senderNamespaceSelector)) || ((has(self.auth.access.senderNamespaceSelector.matchLabels) ? size(self.auth.access.senderNamespaceSelector.matchLabels) : 0) + (has(self.auth.access.senderNamespaceSelector.matchExpressions) ? size(self.auth.access.senderNamespaceSelector.matchExpressions) : 0) >= (has(oldSelf.auth.access.senderNamespaceSelector.matchLabels) ? size(oldSelf.auth.access.senderNamespaceSelector.matchLabels) : 0) + (has(oldSelf.auth.access.senderNamespaceSelector.matchExpressions) ? size(oldSelf.auth.access.senderNamespaceSelector.matchExpressions.filter(one, one.key != 'kubernetes.io/metadata.name' || one.operator != 'Exists')) : 0))"
             - message: "auth or limits or retention has no value: write one, or remove the key"
               rule: >-
                 size(dyn(self)) == size([has(self.auth), has(self.autoscaling),

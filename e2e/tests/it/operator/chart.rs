@@ -184,6 +184,49 @@ async fn the_api_server_refuses_slips_that_would_lift_a_protection() {
         assert!(format!("{refusal:#}").contains("has no value"), "{refusal:#}");
     }
     harness.kube.create(TENANTS, tenant).await.unwrap();
+
+    const CLUSTERS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingclusters";
+    let cluster = json!({
+        "apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingCluster", "metadata": {"name": "main"},
+        "spec": {"size": "demo", "storage": {"type": "Filesystem"}},
+    });
+    harness.kube.create(CLUSTERS, cluster).await.unwrap();
+    let retention = json!({"default": "90d", "thinAfter": "2d", "keep": ["x"], "keepPercent": 1, "erase": ["x"]});
+    let jwt = json!({"issuer": "kubernetes", "subject": "s", "claims": {"a": "b"}});
+    let grants = json!([{"name": "app", "roles": ["Write"], "jwt": jwt, "resource": {"a": "b"}}]);
+    let access = json!({"grants": grants, "senderNamespaceSelector": {"matchLabels": {"a": "b"}}});
+    let of_tenant = json!({"retention": retention, "access": {"grants": grants, "readers": [jwt]}});
+    let of_cluster = json!({"retention": retention, "auth": {"access": access}});
+    let (tenant, cluster) = (format!("{TENANTS}/shop"), format!("{CLUSTERS}/main"));
+    for (path, spec, field) in [
+        (&tenant, &of_tenant, "retention/thinAfter"),
+        (&tenant, &of_tenant, "retention/erase"),
+        (&tenant, &of_tenant, "access/readers/0/subject"),
+        (&tenant, &of_tenant, "access/grants/0/resource/a"),
+        (&cluster, &of_cluster, "retention"),
+        (&cluster, &of_cluster, "retention/default"),
+        (&cluster, &of_cluster, "retention/keep"),
+        (&cluster, &of_cluster, "retention/keepPercent"),
+        (&cluster, &of_cluster, "auth/access/grants/0/jwt/claims"),
+        (
+            &cluster,
+            &of_cluster,
+            "auth/access/senderNamespaceSelector/matchLabels/a",
+        ),
+    ] {
+        harness.kube.merge(path, json!({"spec": spec})).await.unwrap();
+        let mut emptied = spec.clone();
+        emptied.pointer_mut(&format!("/{field}")).unwrap().take();
+        let refusal = harness
+            .kube
+            .merge(path, json!({"spec": emptied}))
+            .await
+            .expect_err(field);
+        assert!(
+            format!("{refusal:#}").contains("could be a mistake"),
+            "{field}: {refusal:#}"
+        );
+    }
     harness.close().await;
 }
 
