@@ -172,7 +172,7 @@ pub struct Finding {
     pub confidence: f64,
     /// A TraceQL condition that selects the affected spans.
     pub filter: String,
-    /// Requests that reach the limit, and all that were counted.
+    /// Stored requests that reach the limit, and all that were counted. Shares have sampling weights, and these do not.
     pub requests: Sides<[usize; 2]>,
     /// A typical old trace, and a typical one of the new traces that reach the limit.
     pub traces: Sides<String>,

@@ -4,6 +4,7 @@
 
 use std::hash::Hash;
 
+use model::weight::{HEAVIEST, ONE};
 use query::codec::{Codec, Malformed};
 use query::{impl_codec, impl_enum_codec};
 
@@ -125,6 +126,7 @@ impl Codec for Requests {
         for request in &used.rows {
             (request.trace, request.start_unix_nanos).write(out);
             (request.pod, (request.operation, request.stratum)).write(out);
+            request.sampling_weight.write(out);
             request.values.len().write(out);
             used.values_of(request).iter().for_each(|value| value.write(out));
         }
@@ -138,9 +140,11 @@ impl Codec for Requests {
         for _ in 0..usize::read(from)? {
             let (trace, start_unix_nanos) = Codec::read(from)?;
             let (pod, (operation, stratum)) = <(u64, (u32, u8))>::read(from)?;
+            let sampling_weight = f32::read(from)?;
             let values = Vec::<(u32, f32)>::read(from)?;
             let is_valid = (operation as usize) < requests.operations.entries.len()
                 && usize::from(stratum) < STRATA
+                && (1.0..=(HEAVIEST / ONE) as f32).contains(&sampling_weight)
                 && (values.iter()).all(|(fact, _)| (*fact as usize) < requests.facts.entries.len());
             if !is_valid {
                 return Err(Malformed);
@@ -151,6 +155,7 @@ impl Codec for Requests {
                 pod,
                 operation,
                 stratum,
+                sampling_weight,
                 values: requests.values.len()..requests.values.len() + values.len(),
             });
             requests.values.extend(values);

@@ -162,9 +162,13 @@ impl Clue {
     fn statement(&self, all: &Requests, sides: [&[&Request]; 2]) -> Option<String> {
         let mut added: BTreeMap<&str, f64> = BTreeMap::new();
         for (rows, sign) in sides.into_iter().zip([-1.0, 1.0]) {
-            let times = rows.iter().flat_map(|row| all.facts_of(row, Measure::Statement));
-            for (fact, millis) in times.filter(|(fact, _)| fact.name() == self.fact.name()) {
-                *added.entry(fact.detail()).or_default() += sign * f64::from(millis) / rows.len() as f64;
+            let weight = Request::total_weight(rows.iter().copied());
+            for row in rows {
+                let times = all.facts_of(row, Measure::Statement);
+                for (fact, millis) in times.filter(|(fact, _)| fact.name() == self.fact.name()) {
+                    let weighted = f64::from(millis) * f64::from(row.sampling_weight);
+                    *added.entry(fact.detail()).or_default() += sign * weighted / weight;
+                }
             }
         }
         let total: f64 = added.values().map(|millis| millis.max(0.0)).sum();
@@ -173,18 +177,18 @@ impl Clue {
     }
 }
 
-/// The attributes and parameters with which the requests of each trace arrive.
-struct Inputs<'a>(HashMap<TraceId, HashSet<&'a Fact>>);
+/// The attributes and parameters with which the requests of each trace arrive, and the sampling weight of its first.
+struct Inputs<'a>(HashMap<TraceId, (HashSet<&'a Fact>, f32)>);
 
 impl<'a> Inputs<'a> {
     fn of(sample: &'a Sample) -> Self {
-        let (all, mut inputs) = (&sample.requests, HashMap::<_, HashSet<_>>::new());
+        let (all, mut inputs) = (&sample.requests, HashMap::new());
         for row in &all.rows {
             let facts = all.facts_of(row, Measure::Attribute).map(|(fact, _)| fact);
-            inputs
+            let (known, _) = inputs
                 .entry(row.trace)
-                .or_default()
-                .extend(facts.filter(|fact| !sample.skipped_keys.contains(fact.name())));
+                .or_insert_with(|| (HashSet::new(), row.sampling_weight));
+            known.extend(facts.filter(|fact| !sample.skipped_keys.contains(fact.name())));
         }
         Self(inputs)
     }
@@ -196,8 +200,7 @@ impl<'a> Inputs<'a> {
         for (side, traces) in sides.iter().enumerate() {
             traces
                 .iter()
-                .copied()
-                .flatten()
+                .flat_map(|(facts, _)| facts)
                 .for_each(|fact| hits.entry(fact).or_default()[side] += 1);
         }
         // A key that only one side has tells how far a request came, or which release served it. One that has no value on both
@@ -210,10 +213,13 @@ impl<'a> Inputs<'a> {
         );
         let keys = if share_min == FLOODING { both } else { first };
         let outstanding = |(fact, hits): (&&'a Fact, &[usize; 2])| {
-            let [old, new] = [0, 1].map(|side| Count {
-                hits: hits[side],
-                of: sides[side].len(),
-            });
+            // A value that one trace has is no evidence, and most values are ids.
+            if hits[1] < 2 {
+                return None;
+            }
+            let [old, new] = sides
+                .each_ref()
+                .map(|traces| Count::weighted(traces.iter().map(|(facts, weight)| (facts.contains(*fact), *weight))));
             let is_large = new.share() >= share_min && old.share() <= new.share() * CONTRAST;
             (is_large && keys.contains(fact.name())).then(|| (fisher(old, new), *fact, [old.share(), new.share()]))
         };

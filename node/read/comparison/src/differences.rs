@@ -3,6 +3,7 @@
 //! Each fact gets a limit from the old requests, and Fisher's exact test compares how many requests of each side reach
 //! it. If the old pods have drifted too, only their requests since minute 0 count. The Benjamini-Hochberg procedure
 //! corrects for multiple testing. A difference that a changed mix of endpoints explains is none ([`crate::shapes`]).
+//! Sizes follow the sampling weights, and evidence the stored requests ([`crate::statistics`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,7 +11,7 @@ use std::ops::Range;
 use crate::SECOND;
 use crate::facts::Measure;
 use crate::shapes::{EXCEPTIONS, is_changed_mix};
-use crate::statistics::{Count, fisher, nth, quantile, rank};
+use crate::statistics::{Count, fisher, nth, rank};
 use crate::table::{Column, Period, Table};
 
 pub const OLD_MIN: usize = 20;
@@ -199,7 +200,11 @@ impl<'a, 'r> Test<'a, 'r> {
     }
 
     fn count(&self, rows: &Range<usize>, limit: f32) -> Count {
-        Count::reaching(&self.values[rows.clone()], limit)
+        self.table.count(&self.values, rows.clone(), limit)
+    }
+
+    fn quantile(&self, rows: impl ExactSizeIterator<Item = usize>, at: f64) -> f32 {
+        self.table.quantile(&self.values, rows, at)
     }
 
     fn least_increase(&self) -> f32 {
@@ -211,9 +216,9 @@ impl<'a, 'r> Test<'a, 'r> {
         }
     }
 
-    /// The number of new requests that have to reach the limit of this quantile.
-    fn hits_min(&self, quantile: f64) -> usize {
-        (self.new.len() as f64 * (1.0 - quantile) - 1e-6).ceil() as usize
+    /// The number of new requests, at their mean weight, that have to reach the limit of this quantile.
+    fn hits_min(&self, quantile: f64) -> f64 {
+        self.new.len() as f64 * (1.0 - quantile) - 1e-6
     }
 
     fn run(&self, quantile: f64) -> Option<Difference<'a>> {
@@ -243,7 +248,7 @@ impl<'a, 'r> Test<'a, 'r> {
             }
             // Only calls that have largely vanished get a table.
             Measure::Missing => (true, (old.share() + new.share()) / 2.0),
-            _ => (new.hits >= self.hits_min(quantile), (1.0 - quantile) / 2.0),
+            _ => (new.reweighted_hits() >= self.hits_min(quantile), (1.0 - quantile) / 2.0),
         };
         if !is_large {
             return None;
@@ -264,11 +269,13 @@ impl<'a, 'r> Test<'a, 'r> {
         // An error changes a request's shape, so shapes cannot explain it.
         let has_shape = !matches!(self.measure, Measure::Failed | Measure::Error | Measure::Missing);
         let sides = [old_rows.clone(), self.new.clone()];
-        if !is_spread || (has_shape && is_changed_mix(&self.table.shapes, |at| self.values[at] >= limit, sides)) {
+        if !is_spread || (has_shape && is_changed_mix(self.table, |at| self.values[at] >= limit, sides)) {
             return None;
         }
+        // One heavy request may be the median of a sample whose other hits are a rare second mode.
+        let is_median = quantile == MEDIAN && new.hits as f64 >= self.hits_min(MEDIAN);
         let chance_of_excess = excess
-            .filter(|_| quantile == MEDIAN)
+            .filter(|_| is_median)
             .map_or(1.0, |value| self.chance_of_excess(value, limit));
         // Old pods that no longer run will send no more requests, so in that case the earlier baseline has to suffice.
         let differs_now = concurrent.of == 0 || !self.rules.together || fisher(concurrent, new) <= CONCURRENT_LEVEL;
@@ -292,11 +299,7 @@ impl<'a, 'r> Test<'a, 'r> {
         if self.measure != Measure::Missing || is_clear {
             return fisher(old, new);
         }
-        let [old, new] = [old, new].map(|Count { hits, of }| Count {
-            hits: hits.div_ceil(RUN),
-            of: of.div_ceil(RUN),
-        });
-        fisher(old, new)
+        fisher(old.in_runs(RUN), new.in_runs(RUN))
     }
 
     /// The largest value that new requests reach in [`SLICES_MIN`] time slices; `None` if it is below the limit.
@@ -308,7 +311,8 @@ impl<'a, 'r> Test<'a, 'r> {
             *largest = self.values[at].max(*largest);
         }
         let largest: Vec<f32> = slices.into_values().collect();
-        Some(nth(&largest, largest.len().checked_sub(SLICES_MIN)?))
+        let position = largest.len().checked_sub(SLICES_MIN)?;
+        Some(nth(largest, position))
     }
 
     /// Fisher's test only counts, so a handful of requests is never significant, however slow. But even in a tail so
@@ -321,11 +325,12 @@ impl<'a, 'r> Test<'a, 'r> {
 
     /// Rules out most facts with one count of the old requests, before any quantile of them is computed.
     fn may_be_large(&self, quantile: f64) -> bool {
-        let reached = nth(&self.values[self.new.clone()], self.new.len() - self.hits_min(quantile));
+        let position = self.new.len() as f64 - self.hits_min(quantile);
+        let reached = self.table.nth(&self.values, self.new.clone(), position);
         let usual_max = (reached / self.rules.thresholds.times).min(reached - self.least_increase());
         usual_max >= 0.0 && {
             let above = self.count(&self.table.old_rows(), usual_max.next_up());
-            above.of - above.hits > rank(above.of, quantile)
+            above.of as f64 - above.reweighted_hits() > rank(above.of, quantile)
         }
     }
 
@@ -339,7 +344,7 @@ impl<'a, 'r> Test<'a, 'r> {
         if self.measure.is_binary() {
             return p(1.0) <= CONCURRENT_LEVEL;
         }
-        let limit = |at| (quantile(&self.values[before.clone()], at) * DRIFT).max(f32::MIN_POSITIVE);
+        let limit = |at| (self.quantile(before.clone(), at) * DRIFT).max(f32::MIN_POSITIVE);
         QUANTILES.into_iter().any(|at| p(limit(at)) <= CONCURRENT_LEVEL / 2.0)
     }
 
@@ -347,26 +352,25 @@ impl<'a, 'r> Test<'a, 'r> {
         if self.measure.is_binary() {
             return 1.0;
         }
-        let mut usual = quantile(&self.values[old_rows.clone()], at);
+        let mut usual = self.quantile(old_rows.clone(), at);
         if self.measure.is_time() && self.rules.is_rollout() {
             // Machines differ, so new pods are compared with the slowest old pod.
             let pods = self.by_pod(old_rows, OLD_MIN);
-            usual = pods.iter().map(|values| quantile(values, at)).fold(usual, f32::max);
+            usual = pods
+                .into_iter()
+                .map(|rows| self.quantile(rows.into_iter(), at))
+                .fold(usual, f32::max);
         }
         (usual * self.rules.thresholds.times).max(usual + self.least_increase())
     }
 
-    /// The values of each pod that has enough of these requests.
-    fn by_pod(&self, rows: &Range<usize>, requests_min: usize) -> Vec<Vec<f32>> {
-        let mut pods: BTreeMap<u64, Vec<f32>> = BTreeMap::new();
+    /// The positions of these requests, for each pod that has enough of them.
+    fn by_pod(&self, rows: &Range<usize>, requests_min: usize) -> Vec<Vec<usize>> {
+        let mut pods: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for at in rows.clone() {
-            pods.entry(self.table.requests[at].pod)
-                .or_default()
-                .push(self.values[at]);
+            pods.entry(self.table.requests[at].pod).or_default().push(at);
         }
-        pods.into_values()
-            .filter(|values| values.len() >= requests_min)
-            .collect()
+        pods.into_values().filter(|rows| rows.len() >= requests_min).collect()
     }
 
     /// Whether the limit is reached in several time slices and, if there are several pods, by `share` of the requests
@@ -377,9 +381,11 @@ impl<'a, 'r> Test<'a, 'r> {
             .map(|at| self.table.requests[at].start_unix_nanos / SLICE)
             .collect();
         let pods = self.by_pod(&self.new, if self.measure.is_time() { TIMED_MIN } else { NEW_MIN });
-        let affected = pods
-            .iter()
-            .filter(|values| Count::reaching(values, limit).share() >= share);
+        let count = |rows: &[usize]| {
+            self.table
+                .count_where(rows.iter().copied(), |at| self.values[at] >= limit)
+        };
+        let affected = pods.iter().filter(|rows| count(rows).share() >= share);
         slices.len() >= SLICES_MIN && (pods.len() < 2 || affected.count() >= 2)
     }
 }

@@ -375,6 +375,7 @@ impl Extraction<'_> {
             pod: self.pod(row).0,
             operation,
             stratum,
+            sampling_weight: 1.0,
             values: 0..0,
         };
         self.found.requests.rows.push(request);

@@ -12,6 +12,7 @@ use query::value::Static;
 
 pub use self::fact::{Fact, Measure, PeerKind, Spans};
 pub use self::fact::{NO_ADDRESS, PLACES};
+use crate::statistics::weighted_quantile;
 
 /// Longer names and messages are truncated.
 pub(crate) const TEXT_BYTES_MAX: usize = 256;
@@ -37,8 +38,18 @@ pub struct Request {
     pub operation: u32,
     /// Each stratum is sampled separately; the scan defines the strata.
     pub stratum: u8,
+    /// The requests that it stands for after its sender's sampling ([`model::weight`]). Always 1 in a selection.
+    pub sampling_weight: f32,
     /// Range of [`Requests::values`].
     pub values: Range<usize>,
+}
+
+impl Request {
+    /// The requests that some stored ones stand for.
+    pub fn total_weight<'a>(requests: impl IntoIterator<Item = &'a Self>) -> f64 {
+        let weights = requests.into_iter().map(|request| f64::from(request.sampling_weight));
+        weights.fold(0.0, |sum, weight| sum + weight)
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -77,6 +88,12 @@ impl Requests {
             .iter()
             .map(|(fact, value)| (&self.facts[*fact], *value));
         facts.filter(move |(fact, _)| fact.measure() == measure)
+    }
+
+    /// A quantile of one measure, among those of the requests that have it.
+    pub fn quantile_of<'a>(&self, requests: impl Iterator<Item = &'a Request>, measure: Measure, at: f64) -> f32 {
+        let weighted = |request| Some((self.value_of(request, measure)?, request.sampling_weight));
+        weighted_quantile(requests.filter_map(weighted), at)
     }
 
     /// The request's value for one of [`PLACES`].

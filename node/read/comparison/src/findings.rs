@@ -9,7 +9,6 @@ use crate::conditions::{all_of, name_is, operation_is, parent_service_is, servic
 use crate::details::Clue;
 use crate::differences::{Difference, MEDIAN, Rules, Subject};
 use crate::facts::{Fact, Measure};
-use crate::statistics::{Count, quantile};
 
 const FINDINGS_MAX: usize = 20;
 const ATTRIBUTES_MAX: usize = 10;
@@ -101,9 +100,9 @@ impl<'a> Effect<'a> {
         let (values, durations) = (table.sum(|other| std::ptr::eq(other, column)), &table.durations);
         let hits: Vec<usize> = difference.new_rows.clone().filter(|at| values[*at] >= limit).collect();
         let usual: Vec<usize> = difference.old_rows.clone().filter(|at| values[*at] < limit).collect();
-        let of_hits = |values: &[f32]| hits.iter().map(|at| values[*at]).collect::<Vec<_>>();
         let medians = |values: &[f32]| {
-            [&values[difference.old_rows.clone()], &of_hits(values)].map(|side| f64::from(quantile(side, MEDIAN)))
+            let old = table.quantile(values, difference.old_rows.clone(), MEDIAN);
+            [old, table.quantile(values, hits.iter().copied(), MEDIAN)].map(f64::from)
         };
         let [old, new] = if measure.is_binary() {
             [difference.old.share(), difference.new.share()]
@@ -133,11 +132,13 @@ impl<'a> Effect<'a> {
         // A slow tail is compared with the old tail, not with the old median.
         let old = match difference.quantile == MEDIAN {
             true => old,
-            false => quantile(&values[difference.old_rows.clone()], difference.quantile).into(),
+            false => table
+                .quantile(&values, difference.old_rows.clone(), difference.quantile)
+                .into(),
         };
         let is_retry = measure == Measure::Calls && {
             let retries = table.sum(|other| other.measure == Measure::Retries && other.fact.spans() == fact.spans());
-            Count::reaching(&of_hits(&retries), 1.0).share() >= 0.5
+            table.count_where(hits.iter().copied(), |at| retries[at] >= 1.0).share() >= 0.5
         };
         // Picks the median request. Values are not negative, so their bit patterns sort in the same order.
         let example = |mut rows: Vec<usize>| {
@@ -170,6 +171,16 @@ impl<'a> Effect<'a> {
     /// The additional share of requests that reach the limit.
     pub fn affected(&self) -> f64 {
         self.difference.new.share() - self.difference.old.share()
+    }
+
+    /// The additional requests that reach the limit, before sampling.
+    pub fn affected_requests(&self) -> f64 {
+        self.affected() * self.difference.new.weight()
+    }
+
+    /// The requests that the hits stand for.
+    pub fn hit_weight(&self) -> f64 {
+        self.difference.table.weight(self.hits.iter().copied())
     }
 
     /// The increase in the mean of all requests, roughly.

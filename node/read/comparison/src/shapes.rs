@@ -61,7 +61,11 @@ impl<'t, 'a> Calls<'t, 'a> {
     /// Whether the operation stands for several endpoints: its old requests have no call in common, and some of their
     /// calls exclude each other.
     fn is_dispatcher(&self, companions: &[u64]) -> bool {
-        let share = |column: &Column<'_>| column.old as f64 / self.table.old_rows().len().max(1) as f64;
+        let all = self.table.weight(self.table.old_rows()).max(1.0);
+        let share = |column: &Column<'_>| {
+            let rows = column.values[..column.old].iter().map(|(at, _)| *at as usize);
+            self.table.weight(rows) / all
+        };
         let common = self.mask(|column| share(column) >= ENDPOINT_SHARE);
         let excludes = |(bit, with): (usize, &u64)| common >> bit & 1 == 1 && common & !with != 0;
         self.mask(|column| share(column) > 1.0 - ENDPOINT_SHARE) == 0 && companions.iter().enumerate().any(excludes)
@@ -85,8 +89,7 @@ impl<'t, 'a> Calls<'t, 'a> {
             let mut counts = [Count::default(); 2];
             for (mask, sides) in groups.counts.iter().filter(|(mask, _)| is_expected(**mask, other)) {
                 for (count, requests) in counts.iter_mut().zip(sides) {
-                    count.of += requests;
-                    count.hits += if mask & made == 0 { *requests } else { 0 };
+                    count.add_all(mask & made == 0, *requests);
                 }
             }
             let [old, new] = counts;
@@ -118,7 +121,8 @@ impl<'t, 'a> Calls<'t, 'a> {
         let mut groups = Groups::default();
         for at in (0..errors.len()).filter(|at| errors[*at] == 0.0 && is_reached[*at]) {
             groups.rows.push(at as u32);
-            groups.counts.entry(self.masks[at]).or_default()[usize::from(table.new_rows().contains(&at))] += 1;
+            let sides = groups.counts.entry(self.masks[at]).or_default();
+            sides[usize::from(table.new_rows().contains(&at))].add_weighted(false, table.requests[at].sampling_weight);
         }
         groups
     }
@@ -127,8 +131,8 @@ impl<'t, 'a> Calls<'t, 'a> {
 #[derive(Default)]
 struct Groups {
     rows: Vec<u32>,
-    /// By set of calls: the numbers of old and new requests.
-    counts: BTreeMap<u64, [usize; 2]>,
+    /// By set of calls: the old and the new requests.
+    counts: BTreeMap<u64, [Count; 2]>,
 }
 
 /// From the requests that lack a call: whether it is made at most half as often, or a fifth less if it always was.
@@ -176,17 +180,21 @@ pub fn shapes(table: &Table<'_>) -> Vec<Shape> {
 }
 
 /// Whether the mix of shapes accounts for most of the additional requests that reach the limit.
-pub(crate) fn is_changed_mix(shapes: &[Shape], is_hit: impl Fn(usize) -> bool, [old, new]: [Range<usize>; 2]) -> bool {
+pub(crate) fn is_changed_mix(table: &Table<'_>, is_hit: impl Fn(usize) -> bool, [old, new]: [Range<usize>; 2]) -> bool {
+    let (shapes, weight) = (&table.shapes, |at: usize| table.requests[at].sampling_weight);
     if shapes.is_empty() {
         return false;
     }
     let mut known = [HashMap::new(), HashMap::new()];
     for at in old.clone() {
         for (known, shape) in known.iter_mut().zip(shapes[at]) {
-            known.entry(shape).or_insert_with(Count::default).add(is_hit(at));
+            known
+                .entry(shape)
+                .or_insert_with(Count::default)
+                .add_weighted(is_hit(at), weight(at));
         }
     }
-    let share = |rows: &Range<usize>| rows.clone().filter(|at| is_hit(*at)).count() as f64 / rows.len().max(1) as f64;
+    let share = |rows: &Range<usize>| table.count_where(rows.clone(), &is_hit).share();
     let (before, now) = (share(&old), share(&new));
     let usual = |at: usize| {
         let counts = known
@@ -196,6 +204,7 @@ pub(crate) fn is_changed_mix(shapes: &[Shape], is_hit: impl Fn(usize) -> bool, [
         let mut counts = counts.filter(|count| count.of >= KNOWN_MIN);
         counts.next().map_or(before, |count| count.share())
     };
-    let expected = new.clone().map(usual).sum::<f64>() / new.len().max(1) as f64;
+    let expected: f64 = new.clone().map(|at| usual(at) * f64::from(weight(at))).sum();
+    let expected = expected / table.weight(new).max(1.0);
     now - expected < (now - before) / 2.0
 }

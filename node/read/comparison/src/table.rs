@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::answer::{OperationSummary, SideSummary, Sides, rounded};
 use crate::facts::{Fact, Measure, Operation, Request, Requests};
 use crate::shapes::Shape;
-use crate::statistics::{Count, quantile};
+use crate::statistics::{Count, nth, rank, weighted_nth};
 
 pub const OPERATIONS_MAX: usize = 200;
 /// The maximum number of facts per measure in one operation.
@@ -42,6 +42,8 @@ pub struct Table<'a> {
     pub requests: Vec<&'a Request>,
     /// By [`Period`]: where its requests begin.
     bounds: [usize; 6],
+    /// The sampling weight of all requests, if they have the same. Counts and quantiles are then much faster.
+    common_weight: Option<f32>,
     /// Ordered by fact.
     pub columns: Vec<Column<'a>>,
     /// The operation's importance, from 0 to 1.
@@ -71,10 +73,10 @@ pub fn tables(
         }
     }
     let count = |periods: &[Vec<&Request>]| periods.iter().map(Vec::len).sum::<usize>();
-    let all_old: usize = operations
+    let old = operations
         .iter()
-        .map(|(_, periods)| count(&periods[..=Period::OldLate as usize]))
-        .sum();
+        .flat_map(|(_, periods)| &periods[..=Period::OldLate as usize]);
+    let all_old = Request::total_weight(old.flatten().copied());
     operations.retain(|(_, periods)| count(periods) > 0);
     operations.sort_by_key(|(operation, periods)| (Reverse(count(periods)), *operation));
     let mut left_out = operations.len().saturating_sub(operations_max);
@@ -82,16 +84,19 @@ pub fn tables(
     let has_column = Vec::from_iter(all.facts.entries.iter().map(|fact| !fact.measure().is_context()));
     let tables = operations.iter().take(operations_max).map(|(operation, periods)| {
         let bounds = std::array::from_fn(|at| count(&periods[..at]));
+        let requests = periods.concat();
+        let is_common = |weight: &f32| requests.iter().all(|request| request.sampling_weight == *weight);
         let mut table = Table {
             operation,
-            requests: periods.concat(),
+            common_weight: Some(requests[0].sampling_weight).filter(is_common),
+            requests,
             bounds,
             columns: Vec::new(),
             share: 0.0,
             durations: Vec::new(),
             shapes: Vec::new(),
         };
-        table.share = table.old_rows().len() as f64 / all_old.max(1) as f64;
+        table.share = table.weight(table.old_rows()) / all_old.max(1.0);
         left_out += table.fill(all, &has_column, &mut by_fact);
         table.durations = table.total(Measure::Duration);
         table
@@ -189,6 +194,7 @@ impl<'a> Table<'a> {
             operation: self.operation,
             requests: rows().map(|at| self.requests[at]).collect(),
             bounds,
+            common_weight: self.common_weight,
             columns: vec![column],
             share: self.share,
             durations: rows().map(|at| self.durations[at]).collect(),
@@ -226,18 +232,63 @@ impl<'a> Table<'a> {
         self.sum(|column| column.measure == measure)
     }
 
+    /// The requests that those at these positions stand for.
+    pub fn weight(&self, rows: impl IntoIterator<Item = usize>) -> f64 {
+        Request::total_weight(rows.into_iter().map(|at| self.requests[at]))
+    }
+
+    /// The sum of `values` over the requests that those at these positions stand for. Here and below, `values` is by request.
+    pub fn weighted_sum(&self, values: &[f32], rows: Range<usize>) -> f64 {
+        let terms = rows.map(|at| f64::from(values[at]) * f64::from(self.requests[at].sampling_weight));
+        terms.sum()
+    }
+
+    pub fn mean(&self, values: &[f32], rows: Range<usize>) -> f64 {
+        self.weighted_sum(values, rows.clone()) / self.weight(rows)
+    }
+
+    /// How many of the requests at these positions reach a limit.
+    pub(crate) fn count(&self, values: &[f32], rows: Range<usize>, limit: f32) -> Count {
+        let Some(weight) = self.common_weight else {
+            return self.count_where(rows, |at| values[at] >= limit);
+        };
+        // Without overflow checks, which would keep the loop from being vectorized.
+        let hits =
+            (values[rows.clone()].iter()).fold(0_u32, |hits, value| hits.wrapping_add(u32::from(*value >= limit)));
+        Count::equally_weighted(hits as usize, rows.len(), weight)
+    }
+
+    pub(crate) fn count_where(&self, rows: impl IntoIterator<Item = usize>, is_hit: impl Fn(usize) -> bool) -> Count {
+        Count::weighted(
+            rows.into_iter()
+                .map(|at| (is_hit(at), self.requests[at].sampling_weight)),
+        )
+    }
+
+    pub(crate) fn quantile(&self, values: &[f32], rows: impl ExactSizeIterator<Item = usize>, quantile: f64) -> f32 {
+        let position = rank(rows.len(), quantile);
+        self.nth(values, rows, position)
+    }
+
+    /// See [`weighted_nth`].
+    pub(crate) fn nth(&self, values: &[f32], rows: impl Iterator<Item = usize>, position: f64) -> f32 {
+        let weighted = |at: usize| (values[at], self.requests[at].sampling_weight);
+        match self.common_weight {
+            Some(_) => nth(Vec::from_iter(rows.map(|at| values[at])), position as usize),
+            None => weighted_nth(&mut Vec::from_iter(rows.map(weighted)), position),
+        }
+    }
+
     pub fn summary(&self, service: &str, compared: bool) -> OperationSummary {
         let [failed, calls] = [Measure::Failed, Measure::Calls].map(|measure| self.total(measure));
         let durations = &self.durations;
         let side = |rows: Range<usize>| {
             (!rows.is_empty()).then(|| SideSummary {
                 requests: rows.len(),
-                errors: rounded(Count::reaching(&failed[rows.clone()], 1.0).share()),
-                p50: rounded(quantile(&durations[rows.clone()], 0.5).into()),
-                p95: rounded(quantile(&durations[rows.clone()], 0.95).into()),
-                calls: rounded(
-                    calls[rows.clone()].iter().map(|calls| f64::from(*calls)).sum::<f64>() / rows.len() as f64,
-                ),
+                errors: rounded(self.count(&failed, rows.clone(), 1.0).share()),
+                p50: rounded(self.quantile(durations, rows.clone(), 0.5).into()),
+                p95: rounded(self.quantile(durations, rows.clone(), 0.95).into()),
+                calls: rounded(self.mean(&calls, rows.clone())),
             })
         };
         OperationSummary {

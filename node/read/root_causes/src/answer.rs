@@ -86,7 +86,7 @@ pub struct Cause {
     pub confidence: f64,
     /// A TraceQL condition that selects the affected spans.
     pub filter: String,
-    /// Requests that reach the limit, and all that were counted.
+    /// Stored requests that reach the limit, and all that were counted. Shares have sampling weights, and these do not.
     pub requests: Sides<[usize; 2]>,
     /// A typical trace of the time before, and a typical affected one. Requests that no longer come have none.
     pub traces: Sides<String>,

@@ -161,11 +161,8 @@ fn causes_of(observed: &Observed, windows: Windows, group: &[Anomaly]) -> Vec<Ca
         causes.retain_mut(|cause| {
             let reached = with_callers(observed, cause);
             for (anomaly, hits) in group.iter().zip(&hits) {
-                let explained = hits
-                    .iter()
-                    .filter(|row| reached.contains(&(row.trace, row.operation)))
-                    .count();
-                if explained as f64 > EXPLAINS * hits.len() as f64
+                let explained = hits.iter().filter(|row| reached.contains(&(row.trace, row.operation)));
+                if Request::total_weight(explained.copied()) > EXPLAINS * Request::total_weight(hits.iter().copied())
                     && (anomaly.harm != Harm::Failure || cause.has_errors)
                 {
                     cause.anomalies.push(anomaly.clone());

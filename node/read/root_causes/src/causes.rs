@@ -6,7 +6,6 @@
 //! from others are set aside first ([`super::fallout`]).
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use hashbrown::HashMap;
 use model::TraceId;
@@ -18,7 +17,7 @@ use comparison::answer::Sides;
 use comparison::facts::{Measure, Operation, Request, Requests};
 use comparison::findings::Effect;
 use comparison::is_within;
-use comparison::statistics::quantile;
+use comparison::statistics::weighted_quantile;
 use comparison::table::Table;
 
 /// Added time counts if it is this share of the usual duration of the affected traces.
@@ -57,20 +56,22 @@ pub(crate) struct Totals {
     pub(crate) nanos: u64,
     /// Milliseconds of each trace's root.
     durations: HashMap<TraceId, f32>,
-    /// Their sum in the window.
+    /// Their sum in the window, and the traces of the window; both before sampling.
     millis: f64,
+    weight: f64,
     windows: Windows,
 }
 
 impl Totals {
     pub(crate) fn of(requests: &Requests, windows: Windows) -> Self {
         let (mut counts, mut durations, mut millis) = (Sides::default(), HashMap::new(), 0.0);
-        let (mut first, mut last) = (u64::MAX, 0);
+        let (mut first, mut last, mut weight) = (u64::MAX, 0, 0.0);
         for root in requests.traces().map(|trace| &trace[0]) {
             let (start, duration) = (root.start_unix_nanos, requests.value_of(root, Measure::Duration));
             if is_within(windows.new, start) {
                 counts.new += 1;
-                millis += f64::from(duration.unwrap_or(0.0));
+                weight += f64::from(root.sampling_weight);
+                millis += f64::from(duration.unwrap_or(0.0)) * f64::from(root.sampling_weight);
                 (first, last) = (first.min(start), last.max(start));
             } else if is_within(windows.old, start) {
                 counts.old += 1;
@@ -82,6 +83,7 @@ impl Totals {
             nanos: last.saturating_sub(first),
             durations,
             millis,
+            weight,
             windows,
         }
     }
@@ -207,7 +209,7 @@ fn is_rejection(requests: &Requests, effect: &Effect<'_>) -> bool {
     matches!(
         status,
         Some("400" | "404" | "410" | "422" | "NOT_FOUND" | "INVALID_ARGUMENT")
-    ) && 2 * failed.count() < effect.hits.len()
+    ) && 2.0 * Request::total_weight(failed) < effect.hit_weight()
 }
 
 /// Differences add up if most requests of one operation have them.
@@ -238,7 +240,7 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
             impact,
             service,
             other: Some(other).filter(|other| !other.is_empty() && timeout.is_none()),
-            millis: (new - old) * effect.hits.len() as f64,
+            millis: (new - old) * effect.hit_weight(),
             timeout,
             is_queueing,
             fallout: Vec::new(),
@@ -283,8 +285,7 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
     for (effect, impact) in of(Measure::Transit).filter_map(timed) {
         add(effect, impact, &effect.difference.table.operation.caller);
     }
-    let of_traces =
-        |effect: &Effect<'_>| effect.affected() * effect.difference.new.of as f64 / totals.traces.new as f64;
+    let of_traces = |effect: &Effect<'_>| effect.affected_requests() / totals.weight;
     for effect in of(Measure::Error) {
         add(effect, of_traces(effect), effect.fact.peer());
     }
@@ -300,12 +301,8 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
             is_within(totals.windows.new, row.start_unix_nanos)
                 && requests.operation_of(row) == effect.difference.table.operation
         };
-        let consumed = requests.rows.iter().filter(is_consumed).count() as f64;
-        add(
-            effect,
-            LAG_WEIGHT * effect.affected() * consumed / totals.traces.new as f64,
-            "",
-        );
+        let consumed = Request::total_weight(requests.rows.iter().filter(is_consumed));
+        add(effect, LAG_WEIGHT * effect.affected() * consumed / totals.weight, "");
     }
     for effect in of(Measure::Missing).filter(|effect| effect.is_harmful && !is_saving(observed, effect)) {
         add(effect, 0.0, "");
@@ -314,8 +311,7 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
 
 /// The milliseconds that affected messages wait at worst, without outliers. A backlog grows, so their median is out of date.
 pub(crate) fn longest_lag(requests: &Requests, effect: &Effect<'_>) -> f64 {
-    let lags = fallout::hits(effect).filter_map(|row| requests.value_of(row, Measure::Lag));
-    quantile(&Vec::from_iter(lags), 0.9).into()
+    requests.quantile_of(fallout::hits(effect), Measure::Lag, 0.9).into()
 }
 
 /// Whether a query or a call to the outside has vanished. Caches and releases save those all the time.
@@ -328,25 +324,27 @@ pub(crate) fn is_saving(observed: &Observed, effect: &Effect<'_>) -> bool {
 fn impact_of_time(requests: &Requests, effect: &Effect<'_>, millis: f64, totals: &Totals) -> Option<f64> {
     let table = effect.difference.table;
     let added = millis * mean_weight(requests, effect);
-    let old = table
-        .old_rows()
-        .filter_map(|at| totals.durations.get(&table.requests[at].trace));
-    let usual = f64::from(quantile(&old.copied().collect::<Vec<_>>(), 0.5));
-    let affected = effect.affected() * effect.difference.new.of as f64;
+    let old = table.requests[table.old_rows()].iter();
+    let old = old.filter_map(|row| Some((*totals.durations.get(&row.trace)?, row.sampling_weight)));
+    let usual = f64::from(weighted_quantile(old, 0.5));
+    let affected = effect.affected_requests();
     (added > usual * NOTICEABLE).then(|| added * affected / totals.millis.max(added * affected))
 }
 
 /// How many of the affected requests each of their traces waits for.
 fn mean_weight(requests: &Requests, effect: &Effect<'_>) -> f64 {
-    let weight = |row| requests.value_of(row, Measure::Weight).map_or(1.0, f64::from);
-    fallout::hits(effect).map(weight).sum::<f64>() / effect.hits.len() as f64
+    let awaited = |row| requests.value_of(row, Measure::Weight).map_or(1.0, f64::from);
+    let weighted = fallout::hits(effect).map(|row| awaited(row) * f64::from(row.sampling_weight));
+    weighted.sum::<f64>() / effect.hit_weight()
 }
 
 /// The mean change of a time, significant or not.
 #[derive(Default, Clone, Copy)]
 struct Trend {
-    /// Summed over the new requests.
+    /// Summed over the new requests before sampling, of which there are `weight`.
     added_millis: f64,
+    weight: f64,
+    /// The stored ones among them.
     requests: f64,
     is_significant: bool,
 }
@@ -356,7 +354,7 @@ impl Trend {
     fn resembles(&self, millis: f64) -> f64 {
         match self.is_significant {
             true => 1.0,
-            false => (self.added_millis / self.requests / (millis * ALIKE)).clamp(0.0, 1.0),
+            false => (self.added_millis / self.weight / (millis * ALIKE)).clamp(0.0, 1.0),
         }
     }
 }
@@ -392,10 +390,11 @@ impl<'a> Links<'a> {
                 _ => continue,
             };
             let values = table.total(measure);
-            let sum = |rows: Range<usize>| values[rows].iter().copied().map(f64::from).sum::<f64>();
-            let [old, new] = [table.old_rows(), table.new_rows()].map(|rows| rows.len() as f64);
+            let sum = |rows| table.weighted_sum(&values, rows);
+            let [old, new] = [table.old_rows(), table.new_rows()].map(|rows| table.weight(rows));
             trend.added_millis += sum(table.new_rows()) - sum(table.old_rows()) * new / old;
-            trend.requests += new;
+            trend.weight += new;
+            trend.requests += table.new_rows().len() as f64;
         }
         let timeouts = evidence
             .iter()

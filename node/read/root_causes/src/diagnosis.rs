@@ -384,19 +384,6 @@ impl<S: Store> Diagnoser<'_, S> {
             })
         });
         (cause.environment, cause.namespace) = (environment.clone(), namespace.unwrap_or_default().to_owned());
-        // A sampler that prefers errors inflates their share in the traces.
-        let is_own = |one: &&Anomaly| {
-            one.harm == Harm::Failure && one.scope.service == cause.service && one.request_rate > 1.1 * one.span_rate
-        };
-        let weighted = cause
-            .anomalies
-            .iter()
-            .filter(is_own)
-            .map(|one| one.measured.during)
-            .reduce(f64::max);
-        if let Some(share) = weighted.filter(|share| cause.kind == Kind::Errors && 1.5 * share < cause.new) {
-            cause.message += &format!("; before sampling {} % fail", number(share * 100.0));
-        }
         if !cause.environment.is_empty() && self.history.has_other_environments(&cause.environment) {
             cause.message = cause
                 .message

@@ -11,14 +11,14 @@
 use std::collections::BTreeSet;
 
 use conventions::has_given_up;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 use model::TraceId;
 
 use crate::causes::Evidence;
 use crate::{Observed, Windows};
 use comparison::facts::{Measure, Request};
 use comparison::findings::Effect;
-use comparison::statistics::{Count, quantile};
+use comparison::statistics::{Count, weighted_quantile};
 use comparison::table::Table;
 use comparison::{SECOND, is_within};
 
@@ -54,7 +54,7 @@ pub(crate) fn lowered_timeout(observed: &Observed, effect: &Effect<'_>) -> Optio
         let of_peer = all
             .facts_of(row, measure)
             .filter(|(fact, _)| fact.name() == effect.fact.name() && fact.peer() == peer);
-        of_peer.map(|(_, millis)| millis).reduce(f32::max)
+        Some((of_peer.map(|(_, millis)| millis).reduce(f32::max)?, row.sampling_weight))
     };
     let failed = Vec::from_iter(hits(effect).filter_map(|row| longest(row, Measure::Failure)));
     let usual = Vec::from_iter(
@@ -62,12 +62,12 @@ pub(crate) fn lowered_timeout(observed: &Observed, effect: &Effect<'_>) -> Optio
             .old_rows()
             .filter_map(|at| longest(table.requests[at], Measure::RoundTrip)),
     );
-    let [low, timeout, high] = [0.1, 0.5, 0.6].map(|at| quantile(&failed, at));
-    let longer = Count::reaching(&usual, timeout);
+    let [low, timeout, high] = [0.1, 0.5, 0.6].map(|at| weighted_quantile(failed.iter().copied(), at));
+    let longer = Count::weighted(usual.iter().map(|(millis, weight)| (*millis >= timeout, *weight)));
     // The rest of a deadline that was passed down differs from call to call.
     let is_fixed = high - low <= timeout / 2.0;
     (is_fixed && longer.hits >= 3 && longer.share() >= effect.affected() * EXCEEDED)
-        .then(|| [low, quantile(&usual, 0.5)].map(f64::from))
+        .then(|| [low, weighted_quantile(usual, 0.5)].map(f64::from))
 }
 
 /// The pods that used to answer at the addresses at which calls fail, and have sent nothing since the onset.
@@ -100,13 +100,9 @@ pub(crate) fn silent_pods<'a>(observed: &'a Observed, effect: &Effect<'_>, since
 /// Whether the added time of a link passes before the callee begins, while the callee works far more than before.
 pub(crate) fn is_queueing(observed: &Observed, effect: &Effect<'_>, windows: Windows) -> bool {
     let (all, table) = (&observed.requests, effect.difference.table);
-    let median = |rows: &mut dyn Iterator<Item = &Request>| {
-        f64::from(quantile(
-            &Vec::from_iter(rows.filter_map(|row| all.value_of(row, Measure::Queued))),
-            0.5,
-        ))
-    };
-    let queued = median(&mut hits(effect)) - median(&mut table.old_rows().map(|at| table.requests[at]));
+    let old = table.requests[table.old_rows()].iter().copied();
+    let queued = f64::from(all.quantile_of(hits(effect), Measure::Queued, 0.5))
+        - f64::from(all.quantile_of(old, Measure::Queued, 0.5));
     let load = |side| {
         let of_service = all.rows.iter().filter(|row| {
             is_within(side, row.start_unix_nanos) && all.operation_of(row).service == table.operation.service
@@ -126,12 +122,16 @@ pub(crate) fn is_queueing(observed: &Observed, effect: &Effect<'_>, windows: Win
 /// Moves each difference that follows from another one to that one's `fallout`, with its impact. `times` has a table for each
 /// time.
 pub(crate) fn fold<'a>(observed: &'a Observed, times: &[Table<'_>], mut all: Vec<Evidence<'a>>) -> Vec<Evidence<'a>> {
-    let traces = Vec::from_iter(
-        all.iter()
-            .map(|one| HashSet::<TraceId>::from_iter(hits(one.effect).map(|row| row.trace))),
-    );
-    let overlap =
-        |one: usize, other: usize| traces[one].intersection(&traces[other]).count() as f64 / traces[one].len() as f64;
+    let weights = |one: &Evidence<'_>| {
+        HashMap::<TraceId, f32>::from_iter(hits(one.effect).map(|row| (row.trace, row.sampling_weight)))
+    };
+    let traces = Vec::from_iter(all.iter().map(weights));
+    let overlap = |one: usize, other: usize| {
+        let shared = traces[one]
+            .iter()
+            .map(|(trace, weight)| (traces[other].contains_key(trace), *weight));
+        Count::weighted(shared).share()
+    };
     let mut order = Vec::from_iter(0..all.len());
     order.sort_by(|a, b| all[*b].impact.total_cmp(&all[*a].impact));
     let mut origins = Origins(Vec::from_iter(0..all.len()));
@@ -234,10 +234,10 @@ fn added_millis(times: &[Table<'_>], service: &str) -> Option<f64> {
         .iter()
         .filter(|table| table.columns[0].measure == Measure::Duration && table.operation.service == service)
     {
-        let [old, new] = [table.old_rows(), table.new_rows()].map(|rows| &table.durations[rows]);
-        let sum = |values: &[f32]| values.iter().copied().map(f64::from).sum::<f64>();
+        let [old, new] = [table.old_rows(), table.new_rows()];
         if !old.is_empty() {
-            (now, usually) = (now + sum(new), usually + sum(old) * new.len() as f64 / old.len() as f64);
+            now += table.weighted_sum(&table.durations, new.clone());
+            usually += table.weighted_sum(&table.durations, old.clone()) * table.weight(new) / table.weight(old);
         }
     }
     (now > usually * SLOW).then_some(now - usually)

@@ -117,9 +117,14 @@ impl Observed {
         self.budget.check().is_ok()
     }
 
-    /// The requests that a sampled one stands for.
-    fn weight_of(&self, request: &Request) -> f64 {
+    /// The stored requests that a sampled one stands for.
+    fn scan_weight_of(&self, request: &Request) -> f64 {
         self.weights[usize::from(request.stratum)] / Density::factor_at(&self.densities, request.start_unix_nanos)
+    }
+
+    /// The requests that a sampled one stands for, before its sender's sampling too.
+    fn weight_of(&self, request: &Request) -> f64 {
+        self.scan_weight_of(request) * f64::from(request.sampling_weight)
     }
 }
 
@@ -349,16 +354,13 @@ fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level
     let notes = report::notes(observed, &suspects, &effects, windows, &rules);
 
     let is_compared = |table: &&Table<'_>| table.old_rows().len() >= old_min && table.new_rows().len() >= new_min;
-    let compared: usize = tables
-        .iter()
-        .filter(is_compared)
-        .map(|table| table.new_rows().len())
-        .sum();
+    let compared = tables.iter().filter(is_compared);
+    let compared = compared.fold(0.0, |sum, table| sum + table.weight(table.new_rows()));
     let in_window = requests
         .rows
         .iter()
         .filter(|row| is_within(windows.new, row.start_unix_nanos));
-    let compared = compared as f64 / in_window.count().max(1) as f64;
+    let compared = compared / Request::total_weight(in_window).max(1.0);
     let (verdict, message) = match causes.first() {
         Some(cause) => (Verdict::Changed, cause.message.clone()),
         None => without_cause(totals.traces, compared),

@@ -1,4 +1,6 @@
 //! When a difference began and ended, and to which pods it is confined.
+//!
+//! Both are questions of evidence, so stored requests count without their sampling weights.
 
 use std::collections::BTreeMap;
 
@@ -127,10 +129,7 @@ impl<'a> Timeline<'a> {
             let Some(((_, value), inside)) = of_key.max_by_key(|(_, count)| count.hits) else {
                 continue;
             };
-            let outside = Count {
-                hits: total.hits - inside.hits,
-                of: total.of - inside.of,
-            };
+            let outside = Count::unweighted(total.hits - inside.hits, total.of - inside.of);
             let (p, usual) = (fisher(outside, *inside), self.shares[0]);
             let is_rest_healthy = outside.share() - usual <= (inside.share() - usual) * OUTSIDE_MAX;
             // Two sick pods of thirty leave the rest healthy on average, too.

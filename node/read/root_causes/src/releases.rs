@@ -63,7 +63,7 @@ impl Releases {
                 let is_new = |[first, last, count]: [usize; 3]| {
                     // The first and the last request set the bounds, so they are no evidence.
                     let (hits, of) = (count.saturating_sub(2), (last - first).saturating_sub(1));
-                    fisher(Count { hits: 0, of: first }, Count { hits, of }) * tests * (count as f64) < MISSED
+                    fisher(Count::unweighted(0, first), Count::unweighted(hits, of)) * tests * (count as f64) < MISSED
                 };
                 let new = places.into_iter().filter(|(_, requests)| is_new(*requests));
                 arrivals.extend(new.map(|(name, [first, ..])| Arrival {

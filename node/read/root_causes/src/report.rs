@@ -43,12 +43,13 @@ pub(crate) fn causes(
     }
     let mut felt: Vec<_> = effects.iter().collect();
     felt.retain(|effect| matches!(effect.measure, Measure::Duration | Measure::Failed));
-    felt.sort_by_key(|effect| std::cmp::Reverse(effect.hits.len()));
+    felt.sort_by_cached_key(|effect| std::cmp::Reverse(effect.hit_weight().to_bits()));
     for cause in &mut causes {
         // Quick retries add no time, so they are no evidence. But they add load.
         let traces = HashSet::<_>::from_iter(cause.hits.iter().map(|(trace, _)| trace));
         let follows = |effect: &&Effect<'_>| {
-            effect.is_retry && 2 * hits(effect).filter(|row| traces.contains(&row.trace)).count() > effect.hits.len()
+            let shared = hits(effect).filter(|row| traces.contains(&row.trace));
+            effect.is_retry && 2.0 * Request::total_weight(shared) > effect.hit_weight()
         };
         let retries = Vec::from_iter(effects.iter().filter(follows).map(|effect| symptom(effect, rules)));
         cause.effects.retain(|known| !retries.contains(known));
@@ -296,7 +297,7 @@ fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) ->
     };
     // A request that failed for another reason differs from a usual one in more than the change.
     let mut succeeded: Vec<_> = hits(effect).filter(|row| !has_failed(row)).collect();
-    if has_failed(affected) && 2 * succeeded.len() > hits(effect).count() {
+    if has_failed(affected) && 2.0 * Request::total_weight(succeeded.iter().copied()) > effect.hit_weight() {
         succeeded.sort_by_cached_key(by_duration);
         affected = succeeded[succeeded.len() / 2];
     }
@@ -335,8 +336,8 @@ fn symptom(effect: &Effect<'_>, rules: &Rules<'_>) -> Symptom {
 fn added_load(effect: &Effect<'_>) -> Option<f64> {
     let difference = effect.is_retry.then_some(&effect.difference)?;
     let calls = difference.table.sum(|other| std::ptr::eq(other, difference.column));
-    let [old, new] = [&difference.old_rows, &difference.new_rows]
-        .map(|rows| calls[rows.clone()].iter().copied().map(f64::from).sum::<f64>() / rows.len() as f64);
+    let [old, new] =
+        [&difference.old_rows, &difference.new_rows].map(|rows| difference.table.mean(&calls, rows.clone()));
     (old > 0.0 && new >= 1.1 * old).then(|| new / old)
 }
 

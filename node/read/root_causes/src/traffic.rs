@@ -7,6 +7,7 @@ use query::source::TimeRange;
 
 use crate::history::{Cell, plan};
 use crate::{BASELINE, Observed};
+use comparison::statistics::Moments;
 use comparison::{MINUTE, SECOND, between};
 
 /// The step for a sample; counts have minutes.
@@ -37,6 +38,8 @@ pub(crate) struct Traffic {
     /// By step: the requests that one sampled request stands for.
     weights: Vec<f64>,
     counts: BTreeMap<Key, Vec<f64>>,
+    /// Of a sample: the senders' sampling weights, which `weights` lacks.
+    sampling_weights: BTreeMap<Key, Moments>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -78,6 +81,7 @@ impl Traffic {
             weights: vec![1.0; starts.len()],
             starts,
             counts: BTreeMap::new(),
+            sampling_weights: BTreeMap::new(),
         }
     }
 
@@ -88,14 +92,15 @@ impl Traffic {
     /// Counts a sample that has skipped no chunk.
     pub(crate) fn add_sample(&mut self, observed: &Observed) {
         let all = &observed.requests;
-        let mut counts = vec![Vec::new(); all.operations.entries.len()];
+        let mut counts = vec![(Vec::new(), Moments::default()); all.operations.entries.len()];
         for row in &all.rows {
             if let Some(at) = self.step_of(row.start_unix_nanos) {
-                let (counts, weight) = (&mut counts[row.operation as usize], observed.weight_of(row));
+                let (counts, sampling_weights) = &mut counts[row.operation as usize];
                 counts.resize(self.starts.len(), 0.0);
-                counts[at] += weight;
+                counts[at] += observed.weight_of(row);
+                sampling_weights.add(row.sampling_weight);
                 // Steps without a request take the weight of the one before.
-                self.weights[at] = -weight;
+                self.weights[at] = -observed.scan_weight_of(row);
             }
         }
         let mut last = 1.0;
@@ -103,11 +108,13 @@ impl Traffic {
             last = if *weight < 0.0 { -*weight } else { last };
             *weight = last;
         }
-        for (operation, counts) in all.operations.entries.iter().zip(counts) {
-            let total = self
-                .counts
-                .entry((operation.service.clone(), operation.name.clone()))
-                .or_default();
+        for (operation, (counts, sampling_weights)) in all.operations.entries.iter().zip(counts) {
+            let key = (operation.service.clone(), operation.name.clone());
+            self.sampling_weights
+                .entry(key.clone())
+                .or_default()
+                .merge(sampling_weights);
+            let total = self.counts.entry(key).or_default();
             total.resize(self.starts.len(), 0.0);
             total.iter_mut().zip(counts).for_each(|(total, count)| *total += count);
         }
@@ -125,6 +132,7 @@ impl Traffic {
                 .map(|cell| (cell.requests / cell.spans.max(1.0)).max(1.0))
                 .collect(),
             counts: [(Key::default(), line.iter().map(|cell| cell.requests).collect())].into(),
+            sampling_weights: BTreeMap::new(),
         }
     }
 
@@ -171,6 +179,15 @@ impl Traffic {
         (0..self.starts.len())
             .for_each(|at| sums[at + 1] = sums[at] + counts.iter().map(|counts| counts[at]).sum::<f64>());
         sums
+    }
+
+    /// The requests to these operations that a stored one stands for.
+    fn sampling_weight(&self, keys: &[&Key]) -> f64 {
+        let mut all = Moments::default();
+        keys.iter()
+            .filter_map(|key| self.sampling_weights.get(*key))
+            .for_each(|own| all.merge(*own));
+        all.effective_weight().unwrap_or(1.0)
     }
 
     /// The requests per second to the chosen operations.
@@ -237,7 +254,7 @@ impl Traffic {
         let onsets = earliest.max(first + self.steps(BASELINE_MIN))..(end + 1).checked_sub(self.steps(FALLEN_MIN))?;
         let (onset, _) = onsets.filter_map(score).max_by(|a, b| a.1.total_cmp(&b.1))?;
         let (from, before) = (baseline(onset), mean(baseline(onset), onset));
-        let weight = self.weights[onset - 1].max(self.weights[end - 1]);
+        let weight = self.weights[onset - 1].max(self.weights[end - 1]) * self.sampling_weight(keys);
         let enough = (MISSING_MIN * weight / before).ceil() as usize;
         let slice = enough.max(((end - onset) / 3).min(self.steps(PAUSE))).max(3);
         let slices = from..=onset.checked_sub(slice)?.max(from);

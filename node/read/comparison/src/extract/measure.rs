@@ -1,6 +1,7 @@
 //! Reduces the spans of each request to its calls and times, and adds the facts that the other steps find.
 
 use hashbrown::HashMap;
+use model::weight::{ONE, of_trace_state};
 use query::Result;
 use query::classification::Classified;
 use query::source::{ColumnRef, Expected};
@@ -58,6 +59,9 @@ impl Extraction<'_> {
         let errors = self.read_errors()?;
         self.drop_unsampled();
         let inputs = &self.inputs(grain, &errors)?;
+        if grain != Grain::Trace {
+            self.read_sampling_weights()?;
+        }
         let (mut requests, durations) = (std::mem::take(&mut self.found.requests), &inputs.durations);
         let whole = [Fact::Duration, Fact::Awaited, Fact::Own, Fact::TransitIn, Fact::Weight];
         let [duration, awaited, own, transit_in, weight] = whole.map(|fact| requests.facts.intern(&fact));
@@ -123,6 +127,22 @@ impl Extraction<'_> {
         retain_marked(&mut self.parents, &is_kept);
     }
 
+    /// As in counts, a request has the weight of its first span.
+    fn read_sampling_weights(&mut self) -> Result<()> {
+        let firsts = Vec::from_iter(self.extents.iter().map(|extent| self.spans[extent.start].row));
+        let mut rows = firsts.clone();
+        rows.sort_unstable();
+        let states = self.reader.group(&[ColumnRef::TraceState], &rows)?;
+        let weights = Vec::from_iter(states.values.iter().map(|state| match &state[0] {
+            Static::Str(state) => of_trace_state(state.as_bytes()).unwrap_or(ONE),
+            _ => ONE,
+        }));
+        for (request, row) in self.found.requests.rows.iter_mut().zip(firsts) {
+            request.sampling_weight = weights[states.of_row[row as usize] as usize] as f32 / ONE as f32;
+        }
+        Ok(())
+    }
+
     fn inputs(&mut self, grain: Grain, errors: &Errors) -> Result<Inputs> {
         let mut request_of_row = vec![NONE; self.starts.len()];
         for (request, extent) in (0..).zip(&self.extents) {
@@ -137,7 +157,9 @@ impl Extraction<'_> {
                 .filter(|row| request_of_row[*row as usize] != NONE),
         );
         self.chunk.expect(&Expected {
-            columns: target_columns().chain([ColumnRef::Duration]).collect(),
+            columns: target_columns()
+                .chain([ColumnRef::Duration, ColumnRef::TraceState])
+                .collect(),
             ..Expected::default()
         })?;
         let durations = self.reader.sparse_numbers(&ColumnRef::Duration, &self.rows)?;

@@ -11,7 +11,7 @@ use counts::definitions::{ENVIRONMENT, NAMESPACE};
 use counts::{Breakdown, Key, Service, Tally};
 use futures::FutureExt as _;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
-use model::weight::ONE;
+use model::weight::{ONE, of_trace_state};
 use model::{Scope, SpanTable};
 use query::budget::{Budget, Limits};
 use query::metrics::{MetricsPartial, MetricsPlan, metrics_chunk};
@@ -102,7 +102,7 @@ impl Store for Tables<'_> {
         Ok(all)
     }
 
-    /// The attribute `weight` stands for a sampler's. A call goes to the host in `server.address`.
+    /// A call goes to the host in `server.address`.
     async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
         let (mut cells, budget, window) = (Vec::new(), Budget::new(Limits::default()), plan.unix_nanos());
         for chunk in self.tables.iter().map(|table| TableChunk::new(table)) {
@@ -127,7 +127,10 @@ impl Store for Tables<'_> {
             );
             let resource = [ENVIRONMENT[0], NAMESPACE[0], "service.name", "service.version"]
                 .map(|key| ColumnRef::Attribute(Scope::Resource, key.into()));
-            let span = ["weight", "server.address"].map(|key| ColumnRef::Attribute(Scope::Span, key.into()));
+            let span = [
+                ColumnRef::TraceState,
+                ColumnRef::Attribute(Scope::Span, "server.address".into()),
+            ];
             let groups = reader.group(&[&resource[..], &[ColumnRef::Name], &span].concat(), &rows)?;
             let described = Vec::from_iter(groups.values.iter().map(|values| {
                 let text = |at: usize| {
@@ -146,7 +149,7 @@ impl Store for Tables<'_> {
                     Breakdown::Calls => (key.peer, key.name) = (counts::Peer::Host, text(6).into()),
                     _ => key.name = text(4).into(),
                 }
-                (key, text(5).parse().unwrap_or(1) * ONE)
+                (key, of_trace_state(text(5).as_bytes()).unwrap_or(ONE))
             }));
             let mut sums: BTreeMap<_, Tally> = BTreeMap::new();
             for row in rows.into_iter().map(|row| row as usize) {
@@ -256,7 +259,7 @@ fn write_attribute(out: &mut Vec<u8>, field: u32, key: &str, value: &str) {
 
 /// Parses one span per line: id, parent, `service/version/pod/node/environment`, kind, name, start and end in milliseconds after `second`,
 /// attributes as `key=value`, and an optional error message, or `!` for an error without one. `·` is a space in a value, and
-/// `link=ID` links to span 1 of that trace. `flag:KEY=VARIANT` is the event of a feature flag.
+/// `link=ID` links to span 1 of that trace. `flag:KEY=VARIANT` is the event of a feature flag, and `weight=N` a sampling weight.
 pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item = Batch> {
     lines.trim().lines().map(move |line| {
         let (attributes, words): (Vec<&str>, Vec<&str>) = line.split_whitespace().partition(|word| word.contains('='));
@@ -280,6 +283,9 @@ pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item
                 write_bytes(&mut link, 1, &value.parse::<u128>().unwrap().to_be_bytes());
                 write_bytes(&mut link, 2, &1_u64.to_be_bytes());
                 write_bytes(&mut span, 13, &link);
+            } else if key == "weight" {
+                let rejected = (1 << 56) - (1 << 56) / value.parse::<u64>().unwrap();
+                write_bytes(&mut span, 3, format!("ot=th:{rejected:014x}").as_bytes());
             } else if let Some(flag) = key.strip_prefix("flag:") {
                 let mut event = Vec::new();
                 write_attribute(&mut event, 3, "feature_flag.key", flag);

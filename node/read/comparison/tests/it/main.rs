@@ -23,3 +23,4 @@ mod surveys;
 mod unit;
 mod verdicts;
 mod watching;
+mod weights;
