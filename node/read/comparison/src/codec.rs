@@ -19,7 +19,7 @@ impl_codec! {
     Pod { service, environment, namespace, workload, template, version, image_tag, name }
     Activity { first, first_incoming, last }
     Inventory { pods }
-    Operation { service, name, caller }
+    Operation { service, name, caller, environment }
     Spans { service, name, peer }
     Side { pods, filter }
     Stride { steps, from_unix_nanos }

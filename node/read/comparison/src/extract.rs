@@ -269,6 +269,7 @@ impl Extraction<'_> {
                         service: String::new(),
                         name: self.operation_at(node.row),
                         caller,
+                        environment: String::new(),
                     };
                     self.found.requests.operations.intern(&operation)
                 });
@@ -335,7 +336,7 @@ impl Extraction<'_> {
                 let operation = Operation {
                     service: self.pod(row).1.service.clone(),
                     name: name_at(&names, row),
-                    caller: String::new(),
+                    ..Operation::default()
                 };
                 let root = if roots.is_empty() {
                     0

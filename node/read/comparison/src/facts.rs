@@ -26,6 +26,8 @@ pub struct Operation {
     /// The service of the parent span. Without it, the behaviour of a client that sticks to one pod would be blamed on
     /// the release.
     pub caller: String,
+    /// Empty in a rollout, which has only one, and in a selection.
+    pub environment: String,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -55,9 +55,11 @@ impl Absence {
     }
 
     pub(crate) fn has(&self, key: &counts::Key) -> bool {
-        self.keys
-            .iter()
-            .any(|(service, name)| service == key.service.name() && **name == *key.name)
+        self.cause.may_be_in(key.service.environment())
+            && self
+                .keys
+                .iter()
+                .any(|(service, name)| service == key.service.name() && **name == *key.name)
     }
 }
 

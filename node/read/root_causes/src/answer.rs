@@ -31,7 +31,7 @@ pub struct Changes {
     pub left_out: usize,
     /// Blocks and nodes that could not be read.
     pub missing: Vec<String>,
-    /// One for each service, by how much of the added time and errors it explains.
+    /// One for each service and environment, by how much of the added time and errors it explains.
     pub causes: Vec<Cause>,
     /// Changes that are too young to be judged. Each names the service or peer to which the counts of calls lead.
     pub pending: Vec<Cause>,
@@ -55,7 +55,7 @@ impl From<Answer> for Changes {
 pub struct Cause {
     /// A service, or a peer that sends no spans.
     pub service: String,
-    /// Empty if the spans name none, or if the cause was not found from counts.
+    /// Empty if the spans name none, or if the cause is from a sample of a single environment.
     pub environment: String,
     pub namespace: String,
     pub kind: Kind,

@@ -335,7 +335,13 @@ impl<S: Store> Diagnoser<'_, S> {
             let mut observed = observe(store, store.sample(&scans).await?, &scans).await?;
             history.clean_baseline(lead, &mut observed.requests);
             let environment = &lead.scope.environment;
-            let traffic = count(store, &[scans[1].window, scans[0].window], Some(environment)).await?;
+            let traffic = count(
+                store,
+                &[scans[1].window, scans[0].window],
+                vec![[environment.clone()].into()],
+            )
+            .await?
+            .remove(0);
             let traffic = traffic.without(&history.disturbed(environment, None));
             let group = group.to_vec();
             let judging = store.compute(move || {
@@ -384,11 +390,8 @@ impl<S: Store> Diagnoser<'_, S> {
             })
         });
         (cause.environment, cause.namespace) = (environment.clone(), namespace.unwrap_or_default().to_owned());
-        if !cause.environment.is_empty() && self.history.has_other_environments(&cause.environment) {
-            cause.message = cause
-                .message
-                .replace("no other spans arrive", "no other spans of its environment arrive");
-            cause.message += &format!("; in {}", cause.environment);
+        if self.history.has_other_environments(&cause.environment) {
+            cause.name_environment();
         }
     }
 }

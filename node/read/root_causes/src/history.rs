@@ -109,7 +109,7 @@ impl Scope {
 }
 
 /// A TraceQL condition: one of these attributes has the value, or none has a name if the value is empty.
-fn resource_condition(keys: &[&str], value: &str) -> String {
+pub(crate) fn resource_condition(keys: &[&str], value: &str) -> String {
     let fields = keys.iter().map(|key| format!("resource.{key}"));
     match value {
         "" => all_of(fields.map(|field| Some(is_unnamed(&field)))),

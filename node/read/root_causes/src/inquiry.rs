@@ -25,17 +25,19 @@ use crate::answer::{Cause, Changes, Findings, NoteKind};
 use crate::causes::CAUSES_MAX;
 use crate::detection::detect;
 use crate::diagnosis::{Diagnoser, TOGETHER};
+use crate::environments::{self, Survey};
 use crate::history::History;
 use crate::pending::pending_changes;
-use crate::sampling::{SCANNED_SPANS, add_details, count, observe, sample};
+use crate::sampling::{SCANNED_SPANS, add_details, count, observe_environments, sample};
 use crate::seasonality::EarlierDays;
-use crate::traffic::{STEP, Traffic};
+use crate::traffic::{Environments, STEP, Traffic};
 use crate::watch::Purpose;
-use crate::{Question, TRACES_MIN, Watch, grouping};
+use crate::{Observed, Question, TRACES_MIN, Watch, grouping};
 use comparison::SECOND;
 use comparison::answer::{Outcome, Verdict};
 use comparison::details::CLUES_MAX;
 use comparison::differences::Thresholds;
+use comparison::facts::Measure;
 use comparison::scan::Scan;
 use comparison::store::Store;
 
@@ -60,13 +62,6 @@ const BRIEF: Depth = Depth {
     spans: SCANNED_SPANS / 12,
     steps: 2,
 };
-
-/// The findings of a uniform sample.
-struct Survey {
-    changes: Changes,
-    /// Drops in traffic, which are not among the causes yet.
-    absences: Vec<Absence>,
-}
 
 /// The data that decides on the causes in an answer without a start.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -147,7 +142,9 @@ impl Question {
     }
 
     async fn in_window<S: Store>(&self, store: &S, thresholds: &Thresholds) -> Result<Changes, S::Error> {
-        let Survey { mut changes, absences } = self.survey(store, thresholds, THOROUGH).await?;
+        let Survey {
+            mut changes, absences, ..
+        } = self.survey(store, thresholds, THOROUGH).await?;
         add_absences(store, absences, &mut changes).await;
         let may_lack_causes = changes.sampled || changes.causes.is_empty();
         if may_lack_causes && self.ago.is_none() && self.counts_suffice(thresholds) {
@@ -170,6 +167,7 @@ impl Question {
         let Survey {
             mut changes,
             mut absences,
+            ..
         } = self.survey(store, thresholds, method.depth()).await?;
         // The alert's rules alone judge a drop in traffic, as soon as counts have a baseline for it.
         absences.retain(|absence| !history.knows_time_before(absence.cause.since));
@@ -240,6 +238,7 @@ impl Question {
             return Ok(Survey {
                 changes: Changes::without_baseline(windows),
                 absences: Vec::new(),
+                has_environments: false,
             });
         }
         let sample = if depth == BRIEF {
@@ -249,41 +248,52 @@ impl Question {
         };
         let has_gaps = sample.skips_chunks;
         let is_partial = sample.is_partial();
-        let observed = observe(store, sample, &scans).await?;
+        let parts = observe_environments(store, sample, &scans).await?;
         let ranges = Vec::from_iter(scans.iter().rev().map(|scan| scan.window));
         // Counts cannot be narrowed to the traces of a search.
-        let mut traffic = match (has_gaps, &self.search) {
-            (true, None) if depth == THOROUGH => count(store, &ranges, None).await?,
-            _ => Traffic::over(&ranges, STEP),
+        let traffic = match (has_gaps, &self.search) {
+            (true, None) if depth == THOROUGH => count(store, &ranges, entry_environments(&parts)).await?,
+            _ => vec![Traffic::over(&ranges, STEP); parts.len()],
         };
         let question = self.clone();
         let thresholds = thresholds.clone();
         let analysing = store.compute(move || {
-            let mut changes = question.explain(&observed, &thresholds, depth.steps);
-            let window = question.window();
-            changes.sampled = is_partial;
-            changes.notes.extend(observed.releases.notes(window));
-            changes.notes.extend(unexported(&observed.requests, window));
-            if !has_gaps {
-                traffic.add_sample(&observed);
-            }
-            let absences = absences(&observed, &traffic, window, |_| true, &mut changes.notes);
-            Survey { changes, absences }
+            let (window, level) = (question.window(), environments::level(&parts));
+            let of_part = |(observed, mut traffic): (&Observed, Traffic)| {
+                let mut changes = question.explain(observed, &thresholds, level, depth.steps);
+                changes.sampled = is_partial;
+                changes.notes.extend(observed.releases.notes(window));
+                changes.notes.extend(unexported(&observed.requests, window));
+                if !has_gaps {
+                    traffic.add_sample(observed);
+                }
+                let absences = absences(observed, &traffic, window, |_| true, &mut changes.notes);
+                Survey {
+                    changes,
+                    absences,
+                    has_environments: false,
+                }
+            };
+            let surveys = parts.iter().zip(traffic).map(of_part).collect();
+            let mut survey = Survey::of_parts(&parts, surveys, question.windows().is_some());
+            question.mention_silence(&parts, &mut survey.changes);
+            survey
         });
-        let Survey {
-            mut changes,
-            mut absences,
-        } = analysing.await?;
+        let mut survey = analysing.await?;
+        let changes = &mut survey.changes;
         if depth == THOROUGH || changes.causes.iter().any(|cause| cause.is_uncounted) {
-            changes.causes = add_details(store, changes.causes, &scans).await?;
+            changes.causes = add_details(store, std::mem::take(&mut changes.causes), &scans).await?;
         }
         grouping::merge(&mut changes.causes);
+        if survey.has_environments {
+            changes.causes.iter_mut().for_each(Cause::name_environment);
+        }
 
         let lacks_earlier_day = self.ago.is_some() && changes.traces.old == 0;
         if lacks_earlier_day {
-            absences.clear();
+            survey.absences.clear();
         }
-        Ok(Survey { changes, absences })
+        Ok(survey)
     }
 
     /// The causes and notes that the next run of detection would have, or those among the traces of the search.
@@ -339,7 +349,7 @@ impl Question {
             let is_explained = changes
                 .causes
                 .iter()
-                .any(|cause| cause.path.contains(&one.scope.service));
+                .any(|cause| cause.path.contains(&one.scope.service) && cause.may_be_in(&one.scope.environment));
             let begins_in_window = one.since + TOGETHER >= changes.start && one.seen > changes.start;
             !is_explained
                 && begins_in_window
@@ -362,6 +372,18 @@ impl Question {
         changes.causes.append(&mut found.causes);
         changes.causes.truncate(CAUSES_MAX);
         Ok(())
+    }
+}
+
+/// By part: the environments in which its requests enter. The only part has all traffic.
+fn entry_environments(parts: &[Observed]) -> Vec<Environments> {
+    let of_part = |Observed { requests, .. }: &Observed| {
+        let names = environments::names(requests, |row| requests.value_of(row, Measure::Entry).is_some());
+        names.into_iter().map(str::to_owned).collect()
+    };
+    match parts {
+        [_] => vec![Environments::new()],
+        _ => parts.iter().map(of_part).collect(),
     }
 }
 

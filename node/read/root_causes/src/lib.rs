@@ -5,7 +5,8 @@
 //! sample ─► peers ─┬► a table for each service, operation and caller ─► differences ─► fallout ─► causes ─┬► details ─► Changes
 //!                  └► requests over time ─► absences ────────────────────────────────────────────────────┘
 //! ```
-//! The sample is uniform for a given window. Alerts, and the lasting causes of an answer without a start, begin with counts:
+//! The sample is uniform for a given window, and each of its [`environments`] is judged on its own.
+//! Alerts, and the lasting causes of an answer without a start, begin with counts:
 //! ```text
 //! history ─► detection ─► anomalies ─► seasonality ─► diagnosis: a sample of their traces, as above ─► grouping ─► watch ─► impact
 //! ```
@@ -23,6 +24,7 @@ mod detection;
 mod diagnosis;
 mod disturbance;
 mod drops;
+mod environments;
 mod fallout;
 mod grouping;
 mod history;
@@ -85,6 +87,7 @@ const OPERATIONS_MAX: usize = 1_000;
 const TRACES_MIN: usize = 20;
 const COMPARED_MIN: f64 = 0.5;
 const NO_BASELINE: &str = "there are no traces of the time before to compare with; choose a later start, or ago";
+const QUIET_HOUR: &str = "nothing changed in the last hour";
 
 #[derive(Debug, Clone)]
 pub struct Question {
@@ -163,18 +166,29 @@ impl Question {
     }
 
     /// The causes among the requests that have come.
-    fn explain(&self, observed: &Observed, thresholds: &Thresholds, steps: usize) -> Changes {
+    fn explain(&self, observed: &Observed, thresholds: &Thresholds, level: f64, steps: usize) -> Changes {
         match self.windows() {
             Some(windows) => {
-                let mut changes = compare(observed, windows, thresholds, LEVEL, false);
+                let mut changes = compare(observed, windows, thresholds, level, false);
                 changes
                     .causes
                     .iter_mut()
                     .take(CLUES_MAX)
-                    .for_each(|cause| measure_own_time(observed, windows, thresholds, cause));
+                    .for_each(|cause| measure_own_time(observed, windows, thresholds, level, cause));
                 changes
             }
-            None => search(observed, self.end_unix_nanos, thresholds, steps),
+            None => search(observed, self.end_unix_nanos, thresholds, level, steps),
+        }
+    }
+
+    /// Qualifies the verdict on a quiet hour if no environment has had a trace for some minutes.
+    fn mention_silence(&self, parts: &[Observed], changes: &mut Changes) {
+        let roots = parts.iter().flat_map(|part| part.requests.traces());
+        let starts = roots.map(|trace| trace[0].start_unix_nanos);
+        let last = starts.filter(|start| is_within(self.window(), *start)).max();
+        let silence = last.map_or(0, |last| self.end_unix_nanos - last);
+        if changes.result.message == QUIET_HOUR && silence >= AGES[1] {
+            changes.result.message += &format!(", but no trace has started for {} minutes", silence / MINUTE);
         }
     }
 }
@@ -218,7 +232,7 @@ fn after(start: u64, end: u64) -> Windows {
 }
 
 /// Replaces the numbers of a cause that the healthy time before or after it has diluted. The cause keeps its rank.
-fn measure_own_time(observed: &Observed, windows: Windows, thresholds: &Thresholds, cause: &mut Cause) {
+fn measure_own_time(observed: &Observed, windows: Windows, thresholds: &Thresholds, level: f64, cause: &mut Cause) {
     let window = windows.new;
     let since = cause.course.since.max(window.start_unix_nanos);
     let until = cause.course.until.unwrap_or(u64::MAX).min(window.end_unix_nanos);
@@ -230,8 +244,11 @@ fn measure_own_time(observed: &Observed, windows: Windows, thresholds: &Threshol
         old: windows.old,
         new: between(since, until),
     };
-    let mut found = compare(observed, narrowed, thresholds, LEVEL, false).causes.into_iter();
-    if let Some(same) = found.find(|other| other.service == cause.service && other.kind == cause.kind) {
+    let mut found = compare(observed, narrowed, thresholds, level, false).causes.into_iter();
+    let is_same = |other: &Cause| {
+        other.service == cause.service && other.environment == cause.environment && other.kind == cause.kind
+    };
+    if let Some(same) = found.find(is_same) {
         *cause = Cause {
             impact: cause.impact,
             since: cause.since,
@@ -244,7 +261,7 @@ fn measure_own_time(observed: &Observed, windows: Windows, thresholds: &Threshol
 
 /// Tries overlapping windows, dates the cause that matters most, and compares its time with the time before it. A change
 /// that lasts until the end matters more than one that is over. The hour is cut into `steps` with equal numbers of traces.
-fn search(observed: &Observed, end: u64, thresholds: &Thresholds, steps: usize) -> Changes {
+fn search(observed: &Observed, end: u64, thresholds: &Thresholds, level: f64, steps: usize) -> Changes {
     let searched = between(end.saturating_sub(SEARCHED), end);
     let mut starts: Vec<u64> = observed
         .requests
@@ -259,10 +276,10 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, steps: usize) 
         .collect();
     // A change that has just begun, and a weak one that lasts.
     tried.extend([4 * steps, 3].map(|parts| after(at(parts - 1, parts), end)));
-    let level = LEVEL / tried.len() as f64;
+    let level_of_each = level / tried.len() as f64;
     let answers = tried
         .into_iter()
-        .map(|windows| compare(observed, windows, thresholds, level, false));
+        .map(|windows| compare(observed, windows, thresholds, level_of_each, false));
     let (mut changed, quiet): (Vec<_>, Vec<_>) = answers.partition(|answer| !answer.causes.is_empty());
     // Several windows see one change, and the earliest has the cleanest baseline.
     let mut notes: Vec<Note> = Vec::new();
@@ -289,13 +306,9 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, steps: usize) 
         // The latest window with enough traces stands for the hour.
         let same = quiet.into_iter().rfind(|answer| answer.result.verdict == Verdict::Same);
         let Some(mut same) = same else {
-            return compare(observed, after(at(1, 2), end), thresholds, level, false);
+            return compare(observed, after(at(1, 2), end), thresholds, level_of_each, false);
         };
-        same.result.message = "nothing changed in the last hour".to_owned();
-        let silence = end - starts.last().unwrap_or(&end);
-        if silence >= AGES[1] {
-            same.result.message += &format!(", but no trace has started for {} minutes", silence / MINUTE);
-        }
+        QUIET_HOUR.clone_into(&mut same.result.message);
         return Changes {
             start: searched.start_unix_nanos / SECOND,
             end: end.div_ceil(SECOND),
@@ -308,7 +321,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, steps: usize) 
         observed,
         after(course.since, course.until.unwrap_or(end)),
         thresholds,
-        LEVEL,
+        level,
         false,
     );
     let mut answer = if whole.causes.is_empty() { best } else { whole };

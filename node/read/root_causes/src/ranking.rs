@@ -60,7 +60,9 @@ impl Changes {
 
     /// Requests also fall where a lasting cause keeps users or consumers waiting.
     pub(crate) fn add_absence(&mut self, Absence { cause, .. }: Absence) {
-        let explains = |known: &&mut Cause| known.course.until.is_none() && known.path.contains(&cause.service);
+        let explains = |known: &&mut Cause| {
+            known.course.until.is_none() && known.path.contains(&cause.service) && known.may_share_environment(&cause)
+        };
         if let Some(known) = self.causes.iter_mut().find(explains) {
             return known.effects.push(cause.into());
         }
@@ -138,9 +140,9 @@ impl Cause {
 
     pub(crate) fn is_among(&self, others: &[Self]) -> bool {
         let is_same = |other: &Self| other.service == self.service || !other.witnesses.is_disjoint(&self.witnesses);
-        others
-            .iter()
-            .any(|other| is_same(other) && (other.until.is_none() || self.until.is_some()))
+        others.iter().any(|other| {
+            is_same(other) && self.may_share_environment(other) && (other.until.is_none() || self.until.is_some())
+        })
     }
 
     pub(crate) fn add_details(&mut self, sample: &Sample) {

@@ -236,6 +236,7 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
         is_uncounted: matches!(effect.measure, Measure::Steps | Measure::Tokens),
         database: database.map(str::to_owned),
         service: service.to_owned(),
+        environment: effect.difference.table.operation.environment.clone(),
         kind: finding.kind,
         message,
         title,

@@ -7,9 +7,10 @@ use query::source::TimeRange;
 
 use crate::answer::Cause;
 use crate::releases::Releases;
-use crate::traffic::Traffic;
-use crate::{Observed, Question, REQUESTS_MAX, peers};
+use crate::traffic::{Environments, Traffic};
+use crate::{Observed, Question, REQUESTS_MAX, environments, peers};
 use comparison::details::{CLUES_MAX, Clue};
+use comparison::facts::Requests;
 use comparison::scan::{Sample, Scan};
 use comparison::store::Store;
 use comparison::{MINUTE, between};
@@ -39,6 +40,24 @@ impl Question {
 
 /// Resolves the peers and links of the sample of `scans`, of which the latest is first.
 pub(crate) async fn observe<S: Store>(store: &S, sample: Sample, scans: &[Scan]) -> Result<Observed, S::Error> {
+    Ok(observe_parts(store, sample, scans, |all| vec![all]).await?.remove(0))
+}
+
+/// [`observe`] for each environment.
+pub(crate) async fn observe_environments<S: Store>(
+    store: &S,
+    sample: Sample,
+    scans: &[Scan],
+) -> Result<Vec<Observed>, S::Error> {
+    observe_parts(store, sample, scans, environments::split).await
+}
+
+async fn observe_parts<S: Store>(
+    store: &S,
+    sample: Sample,
+    scans: &[Scan],
+    split: fn(Requests) -> Vec<Requests>,
+) -> Result<Vec<Observed>, S::Error> {
     let linked = peers::linked_spans(&sample.requests);
     let mut ends = BTreeMap::new();
     if !linked.is_empty() {
@@ -50,16 +69,20 @@ pub(crate) async fn observe<S: Store>(store: &S, sample: Sample, scans: &[Scan])
     let weights = Vec::from_iter(scans.iter().zip(sample.levels.0).map(weight));
     let budget = store.budget();
     let resolving = store.compute(move || {
-        let (requests, peers) = peers::resolve(&sample.requests.with_folded_names(), &ends);
-        let releases = Releases::of(&requests);
-        Observed {
-            requests,
-            peers,
-            releases,
-            weights,
-            densities: sample.densities,
-            budget,
-        }
+        let parts = split(sample.requests.with_folded_names());
+        let resolve = |part: Requests| {
+            let (requests, peers) = peers::resolve(&part, &ends);
+            let releases = Releases::of(&requests);
+            Observed {
+                requests,
+                peers,
+                releases,
+                weights: weights.clone(),
+                densities: sample.densities.clone(),
+                budget: budget.clone(),
+            }
+        };
+        Vec::from_iter(parts.into_iter().map(resolve))
     });
     resolving.await
 }
@@ -107,18 +130,21 @@ pub(crate) async fn sample<S: Store>(store: &S, scans: &mut [Scan]) -> Result<Sa
     }
 }
 
+/// The traffic of each of the `parts`, from one read of the counts.
 pub(crate) async fn count<S: Store>(
     store: &S,
     ranges: &[TimeRange],
-    environment: Option<&str>,
-) -> Result<Traffic, S::Error> {
-    let mut traffic = Traffic::over(ranges, MINUTE);
-    for plan in traffic.plans() {
-        let table = store.counts(plan.clone()).await?;
-        let environment = environment.map(str::to_owned);
-        traffic = store
-            .compute(move || traffic.with_counts(&plan, &table, environment.as_deref()))
-            .await?;
+    parts: Vec<Environments>,
+) -> Result<Vec<Traffic>, S::Error> {
+    let empty = Traffic::over(ranges, MINUTE);
+    let mut traffic = vec![empty.clone(); parts.len()];
+    for plan in empty.plans() {
+        let (table, parts) = (store.counts(plan.clone()).await?, parts.clone());
+        let adding = store.compute(move || {
+            let added = traffic.into_iter().zip(&parts);
+            Vec::from_iter(added.map(|(own, environments)| own.with_counts(&plan, &table, environments)))
+        });
+        traffic = adding.await?;
     }
     Ok(traffic)
 }

@@ -1,6 +1,6 @@
 //! The number of requests to each operation over time, and the moment at which it falls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use query::source::TimeRange;
@@ -31,6 +31,10 @@ const PAUSED_MAX: f64 = 0.2;
 /// Service and span name.
 pub(crate) type Key = (String, String);
 
+/// The environments whose requests count; all if it is empty.
+pub(crate) type Environments = BTreeSet<String>;
+
+#[derive(Clone)]
 pub(crate) struct Traffic {
     step: u64,
     /// The start of each step, ascending. A baseline of another day is followed by the window at once.
@@ -143,11 +147,16 @@ impl Traffic {
             .collect()
     }
 
-    pub(crate) fn with_counts(mut self, plan: &counts::Plan, table: &counts::Table, environment: Option<&str>) -> Self {
+    pub(crate) fn with_counts(
+        mut self,
+        plan: &counts::Plan,
+        table: &counts::Table,
+        environments: &Environments,
+    ) -> Self {
         let first = self.step_of(u64::from(plan.start_minute) * MINUTE).unwrap_or(0);
         for series in table.series() {
             let counts::Key { service, name, .. } = series.key;
-            if series.key.is_incoming() && environment.is_none_or(|name| name == service.environment()) {
+            if series.key.is_incoming() && (environments.is_empty() || environments.contains(service.environment())) {
                 let counts = self
                     .counts
                     .entry((service.name().to_owned(), name.to_string()))

@@ -66,6 +66,7 @@ impl Extraction<'_> {
                         service: self.pod(row).1.service.clone(),
                         name: self.operation_at(row),
                         caller: parent.map_or_else(String::new, |parent| self.pod(parent.row).1.service.clone()),
+                        environment: self.pod(row).1.environment.clone(),
                     };
                     self.found.requests.operations.intern_owned(operation)
                 });

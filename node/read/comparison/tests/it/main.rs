@@ -8,6 +8,7 @@ mod agents;
 mod any_text;
 mod caching;
 mod changes;
+mod environments;
 mod everyday;
 mod filters;
 mod fixture;
