@@ -116,6 +116,7 @@ impl Record {
             seen.chart.clone_from(&self.chart);
             seen.impact.requests = self.impact.requests;
             seen.impact.affected = self.impact.affected;
+            seen.impact.is_estimate |= self.impact.is_estimate;
             // Otherwise it is the filter of the cause, which may name any service.
             if !self.is_scrubbed && !self.services.is_empty() {
                 seen.impact.filter.clone_from(&self.impact.filter);
@@ -236,6 +237,13 @@ mod tests {
         assert!(!json!(seen).to_string().contains("web"), "{seen:?}");
         assert_eq!(seen.exception, record().exception);
         assert_eq!(seen.impact.affected, 90);
+    }
+
+    #[test]
+    fn an_estimated_impact_is_one_for_the_owner_too() {
+        let mut record = record();
+        record.impact.is_estimate = true;
+        assert!(record.for_view(&owner_of("secret-pay")).unwrap().impact.is_estimate);
     }
 
     #[test]

@@ -85,8 +85,8 @@ pub(crate) struct Anomaly {
     pub(crate) is_serious: bool,
     /// Whether it is a far worse stage of another anomaly.
     pub(crate) is_escalation: bool,
-    /// Whether another anomaly of its incident counts the same requests.
-    pub(crate) is_repeat: bool,
+    /// The share of its requests that other anomalies of its incident count too.
+    pub(crate) repeated: f64,
     /// When its traces were read for an alert.
     pub(crate) diagnosed: u64,
     /// Per second, at present: the additional hits, all requests, and their spans.
@@ -128,6 +128,11 @@ impl Anomaly {
             seen: since,
             ..Self::default()
         }
+    }
+
+    /// The part of an amount of its requests that only it counts.
+    pub(crate) fn distinct(&self, amount: f64) -> f64 {
+        amount * (1.0 - self.repeated)
     }
 
     /// Whether `other` tells nothing new beside this one.

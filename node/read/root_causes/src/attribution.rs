@@ -36,6 +36,8 @@ pub(crate) struct Round {
     pub(crate) windows: Windows,
     /// The first anomaly has set the windows.
     pub(crate) group: Vec<Anomaly>,
+    /// The anomalies that open incidents count, whose requests may be in the same traces.
+    pub(crate) counted: Vec<Anomaly>,
     /// Whether the window begins with the anomaly.
     pub(crate) has_onset: bool,
     /// Whether a search has left traces out, and whether the store's size has.
@@ -62,6 +64,14 @@ impl Round {
             causes = Some(causes_of(&observed, exact, &group))
                 .filter(|exact| !exact.is_empty())
                 .unwrap_or(causes);
+        }
+        if !causes.is_empty() {
+            let all = &observed.requests;
+            let hit_traces = |one: &Anomaly| HitTraces::of(one, all, &one.sampled_hits(all, windows.new));
+            let counted = Vec::from_iter(self.counted.iter().map(hit_traces));
+            causes
+                .iter_mut()
+                .for_each(|cause| cause.hit_traces.extend_from_slice(&counted));
         }
         // Failures are certain without a cause. Slowness may be another mix of requests.
         let (mut kept, mut untested, mut notes) = (Vec::new(), Vec::new(), Vec::new());

@@ -60,6 +60,8 @@ pub(crate) struct Diagnoser<'a, S> {
     pub(crate) history: &'a Arc<History>,
     /// Only traces that match count.
     pub(crate) search: Option<&'a SearchPlan>,
+    /// The anomalies in the impact of open incidents.
+    pub(crate) counted: &'a [Anomaly],
 }
 
 impl<S: Store> Diagnoser<'_, S> {
@@ -261,10 +263,15 @@ impl<S: Store> Diagnoser<'_, S> {
             observed = observe(store, store.sample(&scans).await?, &scans).await?;
         }
         self.history.clean_baseline(lead, &mut observed.requests);
+        let counted = self
+            .counted
+            .iter()
+            .filter(|one| one.scope.environment == lead.scope.environment);
         let round = Round {
             observed,
             windows,
             group: group.to_vec(),
+            counted: counted.cloned().collect(),
             has_onset: has_onset && !is_cut,
             is_narrowed,
             is_sparse,

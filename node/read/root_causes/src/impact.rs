@@ -45,10 +45,10 @@ impl Sum for RequestCount {
 }
 
 impl RequestCount {
-    fn of(cell: &Cell) -> Self {
+    fn rounded(requests: f64, affected: f64) -> Self {
         Self {
-            requests: cell.requests.round() as u64,
-            affected: (cell.requests * cell.share()).round() as u64,
+            requests: requests.round() as u64,
+            affected: affected.round() as u64,
         }
     }
 }
@@ -76,7 +76,7 @@ pub struct Impact {
     pub time: Range<u64>,
     /// The nearest to the cause first.
     pub services: Vec<AffectedService>,
-    /// The counted services without the operations that repeat the requests of others; empty if there are no such operations.
+    /// The counted services without the requests that others count too; empty if there are no such requests.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     distinct: Vec<AffectedService>,
     first_minute: Option<Boundary>,
@@ -105,11 +105,25 @@ enum Side {
 pub(crate) struct Suffering<'a> {
     pub(crate) anomalies: Vec<&'a Anomaly>,
     pub(crate) is_counted: bool,
+    /// Whether it includes the requests that other services or operations count too.
+    pub(crate) has_repeats: bool,
 }
 
 impl Suffering<'_> {
     fn lead(&self) -> &Anomaly {
         self.anomalies[0]
+    }
+
+    /// The share of an anomaly's requests that it includes.
+    fn part_of(&self, anomaly: &Anomaly) -> f64 {
+        if self.has_repeats { 1.0 } else { anomaly.distinct(1.0) }
+    }
+
+    /// Whether its filter finds exactly the requests that it counts.
+    fn is_exact(&self) -> bool {
+        self.is_countable()
+            && self.anomalies.len() <= OPERATIONS_MAX
+            && self.anomalies.iter().all(|one| self.part_of(one) == 1.0)
     }
 
     /// Waits are sampled, and missing requests are only expected.
@@ -136,8 +150,8 @@ impl Suffering<'_> {
                     Harm::Absence => requests - arrived,
                     _ => arrived * hits[minute].share(),
                 };
-                count.requests += requests.round() as u64;
-                count.affected += affected.round() as u64;
+                count.requests += (requests * self.part_of(anomaly)).round() as u64;
+                count.affected += (affected * self.part_of(anomaly)).round() as u64;
             }
         }
         Some(counts)
@@ -153,7 +167,8 @@ impl Suffering<'_> {
             let counted = history.line(&history.operations, |key| anomaly.scope.has(key), None);
             let timed = anomaly.line_at(history, Some(0.0)).unwrap_or_default();
             for (sum, (counted, timed)) in sums.iter_mut().zip(counted.iter().zip(timed)) {
-                *sum = u64::saturating_add(*sum, (counted.requests.round() * timed.hit_millis() * 1e3) as u64);
+                let requests = (counted.requests * self.part_of(anomaly)).round();
+                *sum = u64::saturating_add(*sum, (requests * timed.hit_millis() * 1e3) as u64);
             }
         }
         sums
@@ -297,7 +312,7 @@ impl Impact {
         for (at, service) in self.services.iter_mut().enumerate() {
             let Some(mut counts) = minutes[at].take() else { continue };
             let is_countable = measurement.services[at].is_countable();
-            service.is_estimate = !is_countable || measurement.services[at].anomalies.len() > OPERATIONS_MAX;
+            service.is_estimate = !measurement.services[at].is_exact();
             let mut cut = |count: &mut RequestCount, scanned: &Option<Boundary>, seconds: Range<u64>| match scanned
                 .as_ref()
                 .filter(|_| is_countable)
@@ -378,11 +393,15 @@ impl<S: Store> Measurement<'_, S> {
         let seconds = (0..=length).rev().max_by(|a, b| evidence(a).total_cmp(&evidence(b)))?;
         let harmed = part(seconds);
 
-        let count = |anomaly: &&Anomaly| RequestCount::of(&Cell::sum(&line(anomaly)[harmed.clone()]));
+        let count = |service: &Suffering<'_>, anomaly: &Anomaly| {
+            let cell = Cell::sum(&line(anomaly)[harmed.clone()]);
+            let requests = cell.requests * service.part_of(anomaly);
+            RequestCount::rounded(requests, requests * cell.share())
+        };
         let parts = self
             .services
             .iter()
-            .map(|service| service.anomalies.iter().map(count).sum());
+            .map(|service| service.anomalies.iter().map(|one| count(service, one)).sum());
         Some(Boundary {
             time: searched.start + harmed.start as u64..searched.start + harmed.end as u64,
             parts: parts.collect(),

@@ -16,7 +16,7 @@ use crate::diagnosis::TOGETHER;
 use crate::disturbance::Disturbance;
 use crate::history::{History, Scope};
 use crate::impact::{Impact, Measurement, Suffering};
-use crate::repeats::repeated_scopes;
+use crate::repeats::{HitTraces, repeated_shares};
 use crate::rollouts::{Rollout, add_rollouts};
 use comparison::SECOND;
 use comparison::answer::Kind;
@@ -90,20 +90,29 @@ impl Incident {
             impact: cause.impact,
             cause,
         };
-        incident.anomalies.iter_mut().for_each(|one| one.is_repeat = false);
-        let repeated = repeated_scopes(&incident.counted(), &hit_traces);
+        incident.anomalies.iter_mut().for_each(|one| one.repeated = 0.0);
+        let shares = repeated_shares(&[], &incident.counted(), &hit_traces);
         for one in &mut incident.anomalies {
-            one.is_repeat = repeated.contains(&one.scope);
+            one.repeated = shares.get(&one.scope).copied().unwrap_or(0.0);
         }
         incident
     }
 
-    /// Takes the anomalies of a later diagnosis of its cause.
-    pub(crate) fn join(&mut self, mut new: Self) {
-        let mut counted = self.counted().into_iter();
-        let counts_witness = counted.any(|one| new.witnesses.contains(&one.scope.service));
+    /// Takes the anomalies of a later diagnosis of its cause, which has sampled these traces.
+    pub(crate) fn join(&mut self, mut new: Self, sampled: &[HitTraces]) {
+        let counted = self.counted();
+        let is_nearest = |one: &&Anomaly| counted.iter().all(|known| self.distance(one) == self.distance(known));
+        let shares = repeated_shares(
+            &counted,
+            &Vec::from_iter(new.anomalies.iter().filter(is_nearest)),
+            sampled,
+        );
+        let counts_witness = counted.iter().any(|one| new.witnesses.contains(&one.scope.service));
         for one in &mut new.anomalies {
-            one.is_repeat |= counts_witness && !new.witnesses.contains(&one.scope.service);
+            one.repeated = match counts_witness && !new.witnesses.contains(&one.scope.service) {
+                true => 1.0,
+                false => shares.get(&one.scope).copied().unwrap_or(one.repeated),
+            };
         }
         self.anomalies.extend(new.anomalies);
         self.anomalies.truncate(ANOMALIES_MAX);
@@ -156,6 +165,7 @@ impl Incident {
             anomalies.dedup_by(|one, kept| kept.scope == one.scope || kept.scope == one.scope.whole_service());
             services.push(Suffering {
                 is_counted: harm == counted_harm && self.distance(anomalies[0]) == self.distance(nearest[0]),
+                has_repeats: true,
                 anomalies,
             });
         }
@@ -167,14 +177,15 @@ impl Incident {
     fn without_repeats(&self) -> Vec<Suffering<'_>> {
         let mut services = self.by_service();
         services.retain_mut(|service| {
-            service.anomalies.retain(|one| !one.is_repeat);
+            service.anomalies.retain(|one| one.repeated < 1.0);
+            service.has_repeats = false;
             service.is_counted && !service.anomalies.is_empty()
         });
         services
     }
 
     /// The anomalies of its own figure.
-    fn counted(&self) -> Vec<&Anomaly> {
+    pub(crate) fn counted(&self) -> Vec<&Anomaly> {
         let services = self.without_repeats().into_iter();
         services.flat_map(|service| service.anomalies).collect()
     }
@@ -196,8 +207,8 @@ impl Incident {
     /// Its impact in the last five minutes.
     pub fn present_impact(&self) -> PresentImpact {
         let anomalies = self.counted();
-        let per_second = anomalies.iter().fold(0.0, |sum, one| sum + one.hit_rate);
-        let all: f64 = anomalies.iter().map(|one| one.request_rate).sum();
+        let per_second = anomalies.iter().fold(0.0, |sum, one| sum + one.distinct(one.hit_rate));
+        let all: f64 = anomalies.iter().map(|one| one.distinct(one.request_rate)).sum();
         PresentImpact {
             per_second,
             share: if all > 0.0 { per_second / all } else { 0.0 },
@@ -212,7 +223,7 @@ impl Incident {
         let mut impact = take(&mut self.measured);
         let mut services = self.by_service();
         let listed = services.len();
-        if self.nearest().iter().any(|one| one.is_repeat) {
+        if self.nearest().iter().any(|one| one.repeated > 0.0) {
             services.extend(self.without_repeats());
         }
         let measurement = Measurement {
@@ -367,12 +378,12 @@ impl Incident {
             .filter(|first| !is_over && first.diagnosed + TOGETHER < now)
         {
             let service = first.scope.service.clone();
-            let hit_rate = |one: &&Anomaly| match one.harm {
+            let hit_rate = |one: &Anomaly| match one.harm {
                 Harm::Absence => one.hit_rate,
                 _ => one.measured.present * one.request_rate,
             };
-            let per_second: f64 = counted.iter().map(hit_rate).sum();
-            let all: f64 = counted.iter().map(|one| one.request_rate).sum();
+            let per_second: f64 = counted.iter().map(|one| one.distinct(hit_rate(one))).sum();
+            let all: f64 = counted.iter().map(|one| one.distinct(one.request_rate)).sum();
             let harm = match first.harm {
                 Harm::Failure => "fail".to_owned(),
                 Harm::Slowness => format!("take {} ms", number(first.hit_millis)),

@@ -309,7 +309,14 @@ impl Question {
         if !self.is_by_service() {
             let shared = Arc::clone(history);
             let anomalies = store.compute(move || watch.all_anomalies(&shared, purpose)).await?;
-            let found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
+            let found = Diagnoser {
+                store,
+                history,
+                search,
+                counted: &[],
+            }
+            .diagnose(anomalies)
+            .await?;
             return Ok(Findings {
                 causes: found.causes,
                 pending: Vec::new(),
@@ -365,7 +372,14 @@ impl Question {
                 .pending
                 .retain(|change| asked.iter().any(|service| change.concerns(service)));
         }
-        let mut found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
+        let mut found = Diagnoser {
+            store,
+            history,
+            search,
+            counted: &[],
+        }
+        .diagnose(anomalies)
+        .await?;
         found.causes.append(&mut found.unexplained);
         found.causes.retain(|cause| !cause.is_among(&changes.causes));
         found.causes.iter_mut().for_each(|cause| cause.impact = 0.0);

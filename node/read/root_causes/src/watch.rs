@@ -26,6 +26,7 @@ use crate::incident::Incident;
 use crate::inquiry::may_concern;
 use crate::pending::pending_changes;
 use crate::ranking::NOTES_MAX;
+use crate::repeats::HitTraces;
 use crate::sampling::SCANNED_SPANS;
 use crate::{SEARCHED, seconds_between};
 use comparison::SECOND;
@@ -236,10 +237,13 @@ impl Watch {
             return Ok(watch);
         };
         anomalies.retain(|one| may_concern::<S>(search, one, history));
+        let open = watch.incidents.iter().filter(|incident| incident.is_open);
+        let counted = Vec::from_iter(open.flat_map(Incident::counted).cloned());
         let diagnoser = Diagnoser {
             store,
             history,
             search: None,
+            counted: &counted,
         };
         let is_current = purpose == Purpose::Alert || watch.is_current(now);
         watch.record(diagnoser.diagnose(anomalies.clone()).await?, now);
@@ -296,10 +300,10 @@ impl Watch {
                         .any(|one| one.scope.service == incident.cause.service)
             }
         });
-        found
-            .causes
-            .into_iter()
-            .for_each(|cause| self.add(Incident::of(cause, now)));
+        for cause in found.causes {
+            let sampled = cause.hit_traces.clone();
+            self.add(Incident::of(cause, now), &sampled);
+        }
         for cause in found.unexplained {
             let mut new = Incident::of(cause, now);
             new.is_unexplained = true;
@@ -315,7 +319,7 @@ impl Watch {
                     known.anomalies.extend(new.anomalies);
                     known.anomalies.truncate(ANOMALIES_MAX);
                 }
-                None => self.add(new),
+                None => self.add(new, &[]),
             }
         }
         self.notes
@@ -452,14 +456,14 @@ impl Watch {
         found
     }
 
-    fn add(&mut self, new: Incident) {
+    fn add(&mut self, new: Incident, sampled: &[HitTraces]) {
         let has_room = self.incidents.iter().filter(|incident| incident.is_open).count() < INCIDENTS_MAX;
         let same = self
             .incidents
             .iter_mut()
             .filter(|known| !known.is_unexplained && !new.is_unexplained && known.is_continued_by(&new));
         match same.max_by_key(|known| (known.is_open, known.cause.since)) {
-            Some(known) if known.is_open => known.join(new),
+            Some(known) if known.is_open => known.join(new, sampled),
             Some(known) if has_room => {
                 (known.is_open, known.has_relapsed, known.seen, known.anomalies) =
                     (true, true, new.seen, new.anomalies);

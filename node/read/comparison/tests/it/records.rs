@@ -293,6 +293,53 @@ fn a_request_counts_once_if_a_dead_service_is_called_at_two_levels() {
     }
 }
 
+/// Of ten traces, the first `shared` go through `web` and `order`, and the next `direct` only through `order`. The rest are of `web`.
+fn overlapping(at: u64, shared: u64, direct: u64) -> String {
+    match at % 10 {
+        tenth if tenth < shared => through(at, "Buy", &["web", "order"]),
+        tenth if tenth < shared + direct => through(at, "Get", &["order"]),
+        _ => through(at, "Buy", &["web"]),
+    }
+}
+
+fn assert_about(incident: &Incident, affected: u64) {
+    assert!(
+        impact_of(incident).affected.abs_diff(affected) <= affected / 50,
+        "{:?}",
+        incident.measured
+    );
+    assert!(incident.measured.counted().any(|service| service.is_estimate));
+    assert!((incident.present_impact().per_second - 1.0).abs() < 0.05);
+}
+
+#[test]
+fn a_request_counts_once_if_callers_of_a_dead_service_share_some_traces() {
+    for (shared, direct) in [(2, 3), (3, 2)] {
+        let incident = only_incident(&runs(ONSET..ONSET + 301, |at| overlapping(at, shared, direct)));
+        assert_about(&incident, 300);
+        let order = &incident.measured.services[0];
+        assert_eq!(
+            (&*order.service, order.count.affected, order.is_estimate),
+            ("order", 150, false)
+        );
+    }
+}
+
+#[test]
+fn a_request_counts_once_if_an_operation_that_shares_some_traces_fails_later() {
+    // `List` fails five minutes after the other operations. Half of its requests come from `web`.
+    let watches = runs(ONSET..ONSET + 601, |at| {
+        let list = if at < ONSET + 300 { 0 } else { at };
+        match at % 10 {
+            0..2 => through(list, "Buy", &["web", "order"]).replace("order server Get", "order server List"),
+            2..4 => through(list, "List", &["order"]),
+            4..6 => through(at, "Get", &["order"]),
+            _ => through(at, "Buy", &["web"]),
+        }
+    });
+    assert_about(&only_incident(&watches), 300 * 6 / 10 + 300);
+}
+
 #[test]
 fn a_pending_change_is_named_after_the_callee() {
     let called = |at: u64, millis: u64, error: &str| {
