@@ -3,10 +3,11 @@
 //! Queries, summaries, comparisons and metrics from spans all feed a [`Resolver`], so they count the same tokens.
 //!
 //! Invariant: a row's step depends only on its own attributes, and not on their order. Several steps may describe one
-//! request: queries then apply [`duplicates`], and counters [`recent`].
+//! request: queries and summaries then apply [`duplicates`], and counters [`recent`].
 
 pub mod duplicates;
 pub mod recent;
+pub mod ties;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -54,6 +55,9 @@ pub fn marking_keys() -> impl Iterator<Item = &'static str> {
 /// Input, output and cached tokens, as far as a call reports them. Input includes the tokens read from and written to the cache.
 pub type Tokens = [Option<u32>; 3];
 
+/// Calls; then for each position of [`Call::count`] the calls that report it, and its sum.
+pub type Tally = [u64; 1 + 2 * COUNTS];
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     Call(Call),
@@ -86,6 +90,15 @@ impl Call {
             CACHE_WRITE => self.cache_write,
             _ => self.tokens[position],
         }
+    }
+
+    pub fn tally(&self) -> Tally {
+        let mut tally = [1; _];
+        for (position, pair) in tally[1..].chunks_mut(2).enumerate() {
+            let count = self.count(position);
+            pair.copy_from_slice(&[count.is_some().into(), count.unwrap_or(0).into()]);
+        }
+        tally
     }
 }
 
@@ -128,9 +141,13 @@ impl Steps {
         Some(&self.0[at].1)
     }
 
-    /// Removes the steps of these ascending rows.
-    pub fn remove(&mut self, rows: &[u32]) {
-        self.0.retain(|(row, _)| rows.binary_search(row).is_err());
+    /// Replaces or removes the steps of these ascending rows.
+    pub fn correct(&mut self, corrections: Vec<(u32, Option<Step>)>) {
+        let mut corrections = corrections.into_iter().peekable();
+        self.0.retain_mut(|(row, step)| {
+            let correction = corrections.next_if(|(at, _)| at == row);
+            correction.is_none_or(|(_, new)| new.map(|new| *step = new).is_some())
+        });
     }
 
     /// Without the names, which steps share.

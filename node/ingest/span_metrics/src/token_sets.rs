@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 use model::llm::duplicates::Span;
-use model::llm::recent::{RecentCalls, Tally};
-use model::llm::{CACHE_WRITE, Step, Steps};
+use model::llm::recent::RecentCalls;
+use model::llm::{CACHE_WRITE, Step, Steps, Tally};
 
 use crate::label_sets::{LabelSets, Now, SetSize};
 use crate::memory::{Budgets, Reservation};
@@ -51,7 +51,7 @@ impl Deduplicator {
         let trace = |row: u32| table.traces()[table.trace()[row as usize] as usize];
         let is_accepted = |row: u32| accepted.binary_search(&row).is_ok();
         for (row, _) in steps.calls().filter(|(row, _)| is_accepted(*row)) {
-            self.recent.expect(trace(row), b"");
+            self.recent.expect(trace(row));
         }
         if self.recent.is_empty() {
             return Vec::new();
@@ -73,7 +73,7 @@ impl Deduplicator {
         let counted = self.recent.add(batch);
         let fits = self.memory.change(self.recent.heap_bytes());
         self.shrink_to(if fits { RECENT_SPANS_MAX } else { RECENT_SPANS_MIN });
-        counted.calls
+        counted
     }
 
     pub(crate) fn shrink_to(&mut self, spans_max: usize) {

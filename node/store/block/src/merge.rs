@@ -37,7 +37,7 @@ use crate::reader::slices::SLICE_EXCESS_BYTES;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{AttributeDef, BlockStats, Schema};
-use crate::summary::{Counting, Summaries};
+use crate::summary::{Counting, SpanSummaries};
 use crate::writer::{BlockSummary, BlockWriter};
 
 /// Maximum blocks in one merge, so that one row group of each fits into 512 MiB of compaction memory.
@@ -88,9 +88,8 @@ pub async fn merge_by_tenant<W: Write + Send>(
 ) -> Result<(W, BlockSummary)> {
     let mut writer = writer_for(inputs, sink, schema_for(inputs))?;
     for inputs in Vec::from_iter(inputs.chunk_by(|a, b| a.index().tenant() == b.index().tenant())) {
-        let summary = begin_section(inputs, &mut writer, Counting::Rows).await?;
+        begin_section(inputs, &mut writer, Counting::Rows).await?;
         Merge::new(inputs, options).write_rows(&mut writer, None).await?;
-        writer.set_summaries(summary);
     }
     writer.finish()
 }
@@ -144,9 +143,8 @@ impl<'a> Merge<'a> {
 
     async fn run<W: Write + Send>(mut self, sink: W, counting: Counting) -> Result<(W, BlockSummary)> {
         let schema = schema_for(self.inputs).in_order(self.column_order);
-        let (mut writer, summary) = begin(self.inputs, sink, schema, counting).await?;
+        let mut writer = begin(self.inputs, sink, schema, counting).await?;
         self.write_rows(&mut writer, None).await?;
-        writer.set_summaries(summary);
         writer.finish()
     }
 
@@ -162,16 +160,16 @@ impl<'a> Merge<'a> {
     }
 }
 
-/// A writer with an open section, and the sum of the inputs' summaries.
+/// A writer with an open section.
 async fn begin<W: Write + Send>(
     inputs: &[Block],
     sink: W,
     schema: Schema,
     counting: Counting,
-) -> Result<(BlockWriter<W>, Summaries)> {
+) -> Result<BlockWriter<W>> {
     let mut writer = writer_for(inputs, sink, schema)?;
-    let summary = begin_section(inputs, &mut writer, counting).await?;
-    Ok((writer, summary))
+    begin_section(inputs, &mut writer, counting).await?;
+    Ok(writer)
 }
 
 fn schema_for(inputs: &[Block]) -> Schema {
@@ -189,7 +187,7 @@ async fn begin_section<W: Write + Send>(
     inputs: &[Block],
     writer: &mut BlockWriter<W>,
     counting: Counting,
-) -> Result<Summaries> {
+) -> Result<()> {
     let Some(first) = inputs.first() else {
         return Err(Error::no_such("input of a merge", 0));
     };
@@ -201,26 +199,20 @@ async fn begin_section<W: Write + Send>(
             offset: 0,
         });
     }
-    let mut summary = Summaries::default();
-    let counting = if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
-        Counting::Inherited
-    } else {
-        counting
-    };
-    let reading: Vec<_> = inputs
-        .iter()
-        .map(|input| Summaries::of_block(input, counting))
-        .collect();
-    let mut summaries = stream::iter(reading).buffered(MERGE_READS_IN_FLIGHT);
-    while let Some(of_input) = summaries.try_next().await? {
-        summary.add(of_input);
-        if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
-            break;
-        }
-    }
-    writer.begin(&tenant, Summaries::default());
+    writer.begin(&tenant);
     writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
-    Ok(summary)
+    if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
+        writer.inherit(SpanSummaries::of_block(first).await?);
+    } else if counting == Counting::Inherited {
+        let reading = Vec::from_iter(inputs.iter().map(SpanSummaries::of_block));
+        let mut summaries = stream::iter(reading).buffered(MERGE_READS_IN_FLIGHT);
+        let mut sum = SpanSummaries::default();
+        while let Some(of_input) = summaries.try_next().await? {
+            sum.add(of_input);
+        }
+        writer.inherit(sum);
+    }
+    Ok(())
 }
 
 async fn write_sorted<W: Write + Send>(
@@ -403,7 +395,7 @@ fn write_batch<W: Write + Send>(
     let deferred = if is_last { None } else { layout.defer_small_group() };
     let resource_ids = writer.append_laid_out(&views, &layout, known)?;
     if let Some(seam) = seam {
-        seam.note_services(&views, &layout, &folded.replaced, &stays)?;
+        seam.has_main_rows |= layout.rows() > 0;
         let done = moved
             .into_iter()
             .take_while(|run| deferred.is_none_or(|bound| run.0 < bound));

@@ -20,7 +20,7 @@ use crate::reader::slices::SLICE_EXCESS_BYTES;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{BlockStats, Schema};
-use crate::summary::{Counting, Summaries};
+use crate::summary::SpanSummaries;
 use crate::writer::{BlockSummary, BlockWriter};
 
 /// Writes the traces of `input` that `keeps` accepts, and a summary of all its spans, to `sink`. The section has no rows if none is
@@ -42,27 +42,29 @@ pub async fn rewrite_forgetting<W: Write + Send>(
     forgets: &(dyn Fn(&[u8]) -> bool + Sync),
     sink: W,
 ) -> Result<(W, BlockSummary)> {
-    rewrite_counting(input, keeps, forgets, sink, Counting::Inherited).await
+    let mut summaries = SpanSummaries::of_block(input).await?;
+    summaries.forget_services(forgets);
+    let mut writer = copy_kept(input, keeps, sink).await?;
+    if !seeded_bugs::is(SeededBug::ThinWithoutSummary) {
+        writer.inherit(summaries);
+    }
+    writer.finish()
 }
 
-/// [`rewrite_forgetting`] for a block that is not thinned. The summary counts only the kept spans, but all model calls.
+/// [`rewrite`] for a block that is not thinned. The summary counts only the kept spans.
 pub async fn rewrite_recounting<W: Write + Send>(
     input: &Block,
     keeps: &(dyn Fn(&TraceId) -> bool + Sync),
-    forgets: &(dyn Fn(&[u8]) -> bool + Sync),
     sink: W,
 ) -> Result<(W, BlockSummary)> {
-    rewrite_counting(input, keeps, forgets, sink, Counting::Rows).await
+    copy_kept(input, keeps, sink).await?.finish()
 }
 
-async fn rewrite_counting<W: Write + Send>(
+async fn copy_kept<W: Write + Send>(
     input: &Block,
     keeps: &(dyn Fn(&TraceId) -> bool + Sync),
-    forgets: &(dyn Fn(&[u8]) -> bool + Sync),
     sink: W,
-    counting: Counting,
-) -> Result<(W, BlockSummary)> {
-    let mut summaries = Summaries::of_block(input, counting).await?;
+) -> Result<BlockWriter<W>> {
     let mut output = CopyingWriter::new(sink, input, input.index().schema().order);
     for group in 0..input.index().fences().len() {
         if group == input.index().sample_groups().end {
@@ -83,12 +85,8 @@ async fn rewrite_counting<W: Write + Send>(
         }
     }
     let mut writer = output.into_writer()?;
-    summaries.forget_services(forgets);
-    if !seeded_bugs::is(SeededBug::ThinWithoutSummary) {
-        writer.set_summaries(summaries);
-    }
     writer.note_folded_parts(input.index().has_folded_parts());
-    writer.finish()
+    Ok(writer)
 }
 
 /// Writes a section of spans that are copied one by one. It chooses the columns from the first row group, which is a fair sample,
@@ -164,7 +162,7 @@ impl<W: Write + Send> CopyingWriter<W> {
                 stats.add_table(&table);
                 let schema = Schema::choose(&stats).in_order(self.column_order);
                 let mut writer = BlockWriter::new(sink, schema)?.with_rules(self.rules.clone());
-                writer.begin(&self.tenant, Summaries::default());
+                writer.begin(&self.tenant);
                 writer
             }
         };

@@ -21,7 +21,7 @@ use crate::order::NONE;
 use crate::page::crc32;
 use crate::rows::{Owners, Text, interned};
 use crate::schema::Schema;
-use crate::summary::{RowCounter, Summaries};
+use crate::summary::{RowCounter, SpanSummaries};
 
 /// The seed of the trace-id filter. Attribute seeds are hashes of their keys, and never 0.
 pub(crate) const TRACE_SEED: u64 = 0;
@@ -62,7 +62,8 @@ pub(crate) struct Section {
     /// Traces that were split over several row groups.
     pub split_traces: Vec<TraceId>,
     pub last_trace: Option<TraceId>,
-    pub summary: Summaries,
+    /// The summaries of a thinned block, which replace those of its rows.
+    pub inherited: Option<SpanSummaries>,
     pub counter: Box<RowCounter>,
     /// Whether a row is a part of a span.
     pub has_parts: bool,
@@ -71,13 +72,7 @@ pub(crate) struct Section {
 }
 
 impl Section {
-    pub(crate) fn new(
-        tenant: &TenantId,
-        schema: &Schema,
-        first_group: usize,
-        summary: Summaries,
-        rules: &TenantRules,
-    ) -> Self {
+    pub(crate) fn new(tenant: &TenantId, schema: &Schema, first_group: usize, rules: &TenantRules) -> Self {
         let rules = rules.of(tenant);
         Self {
             tenant: tenant.clone(),
@@ -102,7 +97,7 @@ impl Section {
             run: 0,
             split_traces: Vec::new(),
             last_trace: None,
-            summary,
+            inherited: None,
             counter: Box::new(RowCounter::new(rules)),
             has_parts: false,
             has_folded_parts: false,

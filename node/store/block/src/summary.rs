@@ -6,7 +6,7 @@
 //! Beside them lie the [`Counts`] of its requests and calls by minute, and its model calls.
 //!
 //! The writer counts the rows that it writes, so folded copies and erased spans leave the summaries. A thinned block *inherits* those
-//! of its inputs instead, and model calls are always inherited. The modules `stored` and `stored_counts` show the byte layout.
+//! of its inputs instead. The modules `stored` and `stored_counts` show the byte layout.
 //!
 //! Out of scope: which queries summaries answer (`query::metrics::summary`).
 
@@ -26,10 +26,9 @@ use std::sync::Arc;
 use counts::{Counts, Key, Plan, Table, Tally};
 use hashbrown::HashSet;
 use model::cells::{Cell, CellTable, Durations};
-use model::llm::recent::RecentCalls;
 
 pub(crate) use self::counting::RowCounter;
-use self::model_usage::{Caveats, ModelUsage};
+use self::model_usage::ModelCalls;
 pub(crate) use self::stored::fuzz;
 pub use self::stored::{Detail, StoredSummary};
 pub use self::stored_counts::StoredCounts;
@@ -38,7 +37,6 @@ pub use self::weighted::Weight;
 use crate::error::{Error, Result};
 use crate::owner_ids::{owner_ids, resources};
 use crate::reader::{Block, Columns, RowGroup};
-use crate::rows::RowsView;
 use crate::section::service_name;
 
 /// Maximum services that one summary lists by name; those with the most spans are chosen.
@@ -166,6 +164,7 @@ pub(crate) struct SpanSummaries {
     hours: Summary,
     /// `None` if they are inherited from a summary without counts.
     counts: Option<Counts>,
+    calls: ModelCalls,
 }
 
 /// The summaries of no spans.
@@ -175,6 +174,7 @@ impl Default for SpanSummaries {
             fine: Summary::default(),
             hours: Summary::default(),
             counts: Some(Counts::default()),
+            calls: ModelCalls::default(),
         }
     }
 }
@@ -187,12 +187,14 @@ impl From<Summary> for SpanSummaries {
             fine,
             hours,
             counts: None,
+            calls: ModelCalls::UNKNOWN,
         }
     }
 }
 
 impl SpanSummaries {
-    fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.calls.add(other.calls);
         self.fine.add(&other.fine);
         self.hours.add(&other.hours);
         self.counts = self.counts.take().zip(other.counts).map(|(mut sum, other)| {
@@ -202,7 +204,7 @@ impl SpanSummaries {
     }
 
     /// Keeps only the names that the `remaining` spans have: erasure finds a block by its spans, and would miss any other.
-    fn thinned(mut self, remaining: &Self) -> Self {
+    pub(crate) fn thinned(mut self, remaining: &Self) -> Self {
         let known: HashSet<Operation> = remaining.hours.groups.iter().filter_map(Group::operation).collect();
         self.hours.regroup(|group| {
             let is_known = group.operation().is_some_and(|operation| known.contains(&operation));
@@ -214,124 +216,55 @@ impl SpanSummaries {
             .map(|(all, remaining)| all.thinned(remaining));
         self
     }
-}
-
-/// The source of the [`SpanSummaries`] of a block that is made from others.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Counting {
-    Rows,
-    Inherited,
-}
-
-/// The part of a block's summaries that its writer does not count from the rows.
-#[derive(Debug, Clone)]
-pub(crate) struct Summaries {
-    inherited: Option<SpanSummaries>,
-    /// `None` if there are too many cells, or if some spans are from a summary without extension 2.
-    usage: Option<ModelUsage>,
-    caveats: Caveats,
-}
-
-impl Default for Summaries {
-    fn default() -> Self {
-        Self {
-            inherited: None,
-            usage: Some(ModelUsage::default()),
-            caveats: Caveats::default(),
-        }
-    }
-}
-
-impl Summaries {
-    /// Counts the model calls of these rows.
-    pub(crate) fn of_rows(sources: &[RowsView<'_>], left_out: &[u32], recent: &mut RecentCalls) -> Result<Self> {
-        let (usage, caveats) = ModelUsage::count(sources, left_out, recent)?;
-        Ok(Self {
-            inherited: None,
-            usage,
-            caveats,
-        })
-    }
 
     /// The summaries stored in `block`. For a block of a release without summaries, computes them from the rows.
-    pub(crate) async fn of_block(block: &Block, counting: Counting) -> Result<Self> {
+    pub(crate) async fn of_block(block: &Block) -> Result<Self> {
         let (index, object) = (block.index(), block.object());
         let Some(end) = index.summary_end else {
-            return Box::pin(Self::of_row_groups(block, counting)).await;
+            return Box::pin(Self::of_row_groups(block)).await;
         };
-        let read = |grain, detail| async move {
-            let stored = StoredSummary::read(&block.reader, object, end, grain, detail);
+        let read = |grain| async move {
+            let stored = StoredSummary::read(&block.reader, object, end, grain, Detail::Durations);
             let lost = || Error::corrupt(object, end, "summary");
             stored.await?.ok_or_else(lost)?.decode_with_caveats(index.tenant())
         };
-        if counting == Counting::Rows {
-            let (_, usage, caveats) = read(Grain::FiveMinutes, Detail::Counts).await?;
-            return Ok(Self {
-                inherited: None,
-                usage,
-                caveats,
-            });
-        }
-        let (mut fine, usage, caveats) = read(Grain::FiveMinutes, Detail::Durations).await?;
+        let (mut fine, usage, caveats) = read(Grain::FiveMinutes).await?;
         fine.forget_names();
-        let hours = read(Grain::Hour, Detail::Durations).await?.0.by_hour();
+        let hours = read(Grain::Hour).await?.0.by_hour();
         let counts = StoredCounts::read(&block.reader, object, end, index.tenant(), &Plan::everything()).await?;
-        let counts = counts.as_ref().map(StoredCounts::decode).transpose()?;
         Ok(Self {
-            inherited: Some(SpanSummaries { fine, hours, counts }),
-            usage,
-            caveats,
+            fine,
+            hours,
+            counts: counts.as_ref().map(StoredCounts::decode).transpose()?,
+            calls: ModelCalls { usage, caveats },
         })
     }
 
-    async fn of_row_groups(block: &Block, counting: Counting) -> Result<Self> {
-        let (mut summaries, mut blobs) = (Self::default(), model::table::Interner::default());
-        let mut counter =
-            (counting == Counting::Inherited).then(|| RowCounter::new(block.rules.of(block.index().tenant())));
+    async fn of_row_groups(block: &Block) -> Result<Self> {
+        let mut counter = RowCounter::new(block.rules.of(block.index().tenant()));
+        let mut blobs = model::table::Interner::default();
         for group in 0..block.index().fences().len() {
             let spans = block.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
             let sources = [spans.view()];
-            summaries.add(Self::of_rows(&sources, &[], &mut RecentCalls::default())?);
-            if let Some(counter) = &mut counter {
-                let layout = crate::order::lay_out(&sources, &[], crate::format::ROW_GROUP_ROWS);
-                let ids = owner_ids(&sources, &layout, Vec::new(), resources, |blob| Ok(blobs.intern(blob)))?;
-                counter.add(&sources, &layout, &ids)?;
-            }
+            let layout = crate::order::lay_out(&sources, &[], crate::format::ROW_GROUP_ROWS);
+            let ids = owner_ids(&sources, &layout, Vec::new(), resources, |blob| Ok(blobs.intern(blob)))?;
+            counter.add(&sources, &layout, &ids)?;
         }
-        Ok(Self {
-            inherited: counter.map(RowCounter::finish),
-            ..summaries
-        })
-    }
-
-    pub(crate) fn add(&mut self, other: Self) {
-        if let Some(inherited) = other.inherited {
-            self.inherited.get_or_insert_default().add(inherited);
-        }
-        self.caveats.add(other.caveats);
-        self.usage = self.usage.take().and_then(|usage| usage.plus(other.usage?));
-    }
-
-    /// The names of the services that have model calls.
-    pub(crate) fn calling_services(&self) -> HashSet<Arc<[u8]>> {
-        let groups = self.usage.iter().flat_map(|usage| usage.0.keys());
-        groups
-            .filter_map(|(service, ..)| {
-                if let Service::Named(name) = service {
-                    Some(Arc::clone(name))
-                } else {
-                    None
-                }
-            })
-            .collect()
+        Ok(counter.finish())
     }
 
     /// Removes the names of the services that `is_erased` accepts.
     pub(crate) fn forget_services(&mut self, is_erased: &dyn Fn(&[u8]) -> bool) {
-        self.usage.iter_mut().for_each(|usage| usage.forget_services(is_erased));
-        let Some(SpanSummaries { fine, hours, counts }) = &mut self.inherited else {
-            return;
-        };
+        let Self {
+            fine,
+            hours,
+            counts,
+            calls,
+        } = self;
+        calls
+            .usage
+            .iter_mut()
+            .for_each(|usage| usage.forget_services(is_erased));
         hours.forget_services(is_erased);
         fine.forget_services(is_erased);
         for table in counts.iter_mut().flat_map(|counts| &mut counts.tables) {
@@ -350,6 +283,13 @@ impl Summaries {
             *table = rest;
         }
     }
+}
+
+/// The source of the [`SpanSummaries`] of a block that is made from others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Counting {
+    Rows,
+    Inherited,
 }
 
 /// The service of a resource, given as a blob.

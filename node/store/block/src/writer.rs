@@ -27,7 +27,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use counts::TenantRules;
-use model::llm::recent::RecentCalls;
 use model::{SpanTable, TenantId, TraceId};
 use parquet::basic::{Compression, Encoding as ParquetEncoding, PageType, ZstdLevel};
 use parquet::column::writer::ColumnCloseResult;
@@ -52,7 +51,7 @@ use crate::reader::slices::SLICE_EXCESS_BYTES;
 use crate::rows::RowsView;
 use crate::schema::Schema;
 use crate::section::{Section, TRACE_SEED};
-use crate::summary::Summaries;
+use crate::summary::SpanSummaries;
 
 /// In the form that Parquet's own version parser understands.
 const CREATED_BY: &str = concat!("vivace version ", env!("CARGO_PKG_VERSION"), " (build block-1)");
@@ -130,37 +129,22 @@ impl<W: Write + Send> BlockWriter<W> {
 
     /// Writes the whole section of one tenant: all rows of `tables`, each trace in one piece.
     pub fn section(&mut self, tenant: &TenantId, tables: &[&SpanTable]) -> Result<()> {
-        self.section_after(tenant, tables, &mut RecentCalls::default())
-    }
-
-    /// [`BlockWriter::section`] for rows that continue earlier blocks, whose summaries have counted the model calls in `recent`.
-    pub fn section_after(&mut self, tenant: &TenantId, tables: &[&SpanTable], recent: &mut RecentCalls) -> Result<()> {
-        let sources: Vec<RowsView<'_>> = tables.iter().map(|t| RowsView::of_table(t)).collect();
-        let folded = Folded::of(&sources)?;
-        let sources = folded.after(&sources);
-        self.begin(tenant, Summaries::of_rows(&sources, &folded.replaced, recent)?);
-        self.note_folded_parts(folded.has_parts);
-        self.append_except(&sources, &folded.replaced)?;
+        self.begin(tenant);
+        self.append(&Vec::from_iter(tables.iter().map(|table| RowsView::of_table(table))))?;
         self.end();
         Ok(())
     }
 
     /// Ends the open section, if any, and starts the section of `tenant`.
-    pub(crate) fn begin(&mut self, tenant: &TenantId, summary: Summaries) {
+    pub(crate) fn begin(&mut self, tenant: &TenantId) {
         self.end();
-        self.open = Some(Section::new(
-            tenant,
-            &self.schema,
-            self.row_groups,
-            summary,
-            &self.rules,
-        ));
+        self.open = Some(Section::new(tenant, &self.schema, self.row_groups, &self.rules));
     }
 
-    /// Replaces the summaries that the open section began with.
-    pub(crate) fn set_summaries(&mut self, summaries: Summaries) {
+    /// Gives the open section these summaries in place of those of its rows.
+    pub(crate) fn inherit(&mut self, summaries: SpanSummaries) {
         if let Some(section) = &mut self.open {
-            section.summary = summaries;
+            section.inherited = Some(summaries);
         }
     }
 
@@ -307,9 +291,12 @@ impl<W: Write + Send> BlockWriter<W> {
             blooms.push(start..self.file.bytes_written() as u64);
         }
         for (mut section, bloom) in std::mem::take(&mut self.done).into_iter().zip(blooms) {
-            let summary = std::mem::take(&mut section.summary);
             let of_rows = section.counter.take();
-            self.file.write_all(&summary.encode(of_rows, &section.tenant)?)?;
+            let summaries = match section.inherited.take() {
+                Some(inherited) => inherited.thinned(&of_rows),
+                None => of_rows,
+            };
+            self.file.write_all(&summaries.encode(&section.tenant)?)?;
             let start = self.file.bytes_written() as u64;
             let tenant = section.tenant.clone();
             let first = section.first_group as u32;

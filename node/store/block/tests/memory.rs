@@ -165,8 +165,7 @@ fn jobs_stay_within_their_budget_with_long_values() {
         });
         assert_eq!(contents(&thinned), first);
         let erased = measured("erasure", &mut || {
-            let rewriting =
-                block::rewrite_recounting(&inputs[0], &|trace| *trace != trace_id(0), &|_| false, Vec::new());
+            let rewriting = block::rewrite_recounting(&inputs[0], &|trace| *trace != trace_id(0), Vec::new());
             vec![open(block_on(rewriting).unwrap())]
         });
         assert_eq!(erased[0].index().totals().spans, first.0 - 1);

@@ -18,7 +18,7 @@ use std::cmp::Reverse;
 use super::{Call, Step, UNKNOWN_MODEL};
 
 /// The ancestors among which a call looks for others. A gateway puts about four between two calls.
-const ANCESTORS_MAX: usize = 8;
+pub(super) const ANCESTORS_MAX: usize = 8;
 /// The calls with its response id that a call is compared with. Mock servers give all calls one id.
 const RIVALS_MAX: usize = 16;
 
@@ -47,8 +47,15 @@ impl Span {
     }
 }
 
+/// Leaves the spans of one trace with the steps that count: a duplicate has none.
+pub fn resolve(spans: &mut [Span]) {
+    for (is_duplicate, span) in find(spans).into_iter().zip(spans) {
+        span.step.take_if(|_| is_duplicate);
+    }
+}
+
 /// For each span of one trace, whether it is a call that another span describes too.
-pub fn find(spans: &[Span]) -> Vec<bool> {
+fn find(spans: &[Span]) -> Vec<bool> {
     let mut is_duplicate = vec![false; spans.len()];
     let pairs = nested_pairs(spans);
     let mut depths = vec![0; spans.len()];

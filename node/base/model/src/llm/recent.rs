@@ -1,5 +1,4 @@
-//! Deduplication of model calls in a stream of batches, for counters that cannot take anything back: summaries and metrics from
-//! spans.
+//! Deduplication of model calls in a stream of batches, for counters that cannot take anything back: metrics from spans.
 //!
 //! The latest spans of traces with calls are remembered. A batch counts as much as it adds to its trace's total under the rule of
 //! [`duplicates`]. So the totals are those of a scan, but a request has the labels of the span that arrived first.
@@ -8,26 +7,12 @@ use std::cmp::Reverse;
 
 use hashbrown::{HashMap, HashSet};
 
+use super::Tally;
 use super::duplicates::{self, Span};
-use super::{COUNTS, Call};
 use crate::TraceId;
 
 /// The spans of one trace that are remembered: two exports of an SDK.
 const TRACE_SPANS_MAX: usize = 1024;
-
-/// Calls; then for each position of [`Call::count`] the calls that report it, and its sum.
-pub type Tally = [u64; 1 + 2 * COUNTS];
-
-impl Call {
-    pub fn tally(&self) -> Tally {
-        let mut tally = [1; _];
-        for (position, pair) in tally[1..].chunks_mut(2).enumerate() {
-            let count = self.count(position);
-            pair.copy_from_slice(&[count.is_some().into(), count.unwrap_or(0).into()]);
-        }
-        tally
-    }
-}
 
 /// The recent spans of one tenant's traces with model calls.
 #[derive(Debug, Default)]
@@ -42,18 +27,6 @@ struct Trace {
     spans: Vec<Span>,
     /// The last batch with a span, and its last row.
     seen: (u64, u32),
-    /// The hash of the first call's service.
-    service: Option<u64>,
-    has_other_service: bool,
-}
-
-/// The result of [`RecentCalls::add`].
-#[derive(Debug, Default)]
-pub struct Counted {
-    /// Ascending rows of calls, with their contributions.
-    pub calls: Vec<(u32, Tally)>,
-    /// Whether a request may have spans in two services, of which only one was counted.
-    pub crosses_services: bool,
 }
 
 impl RecentCalls {
@@ -62,12 +35,8 @@ impl RecentCalls {
     }
 
     /// Announces a call of the next batch.
-    pub fn expect(&mut self, trace: TraceId, service: &[u8]) {
-        let (known, service) = (
-            self.traces.entry(trace).or_default(),
-            twox_hash::XxHash3_64::oneshot(service),
-        );
-        known.has_other_service |= *known.service.get_or_insert(service) != service;
+    pub fn expect(&mut self, trace: TraceId) {
+        self.traces.entry(trace).or_default();
     }
 
     /// Whether the next batch has to include the spans of this trace.
@@ -75,12 +44,13 @@ impl RecentCalls {
         self.traces.contains_key(trace)
     }
 
-    /// Counts a batch. A span that is still remembered counts nothing when it is sent again.
-    pub fn add(&mut self, mut batch: Vec<(TraceId, Span)>) -> Counted {
+    /// Counts a batch, and returns the ascending rows of calls with their contributions. A span that is still remembered counts nothing
+    /// when it is sent again.
+    pub fn add(&mut self, mut batch: Vec<(TraceId, Span)>) -> Vec<(u32, Tally)> {
         self.batches += 1;
         // The latest calls take their shares first: an earlier one more likely repeats a call of the last batch.
         batch.sort_unstable_by_key(|(trace, span)| (*trace, Reverse(span.start_unix_nanos), span.row));
-        let mut counted = Counted::default();
+        let mut counted = Vec::new();
         for new in batch.chunk_by(|one, other| one.0 == other.0) {
             let trace = self.traces.entry(new[0].0).or_default();
             trace.seen = (self.batches, new.iter().map(|(_, span)| span.row).max().unwrap_or(0));
@@ -88,7 +58,7 @@ impl RecentCalls {
             trace.add(new, &mut counted);
             self.spans += trace.spans.len();
         }
-        counted.calls.sort_unstable_by_key(|(row, _)| *row);
+        counted.sort_unstable_by_key(|(row, _)| *row);
         counted
     }
 
@@ -114,7 +84,7 @@ impl RecentCalls {
 }
 
 impl Trace {
-    fn add(&mut self, new: &[(TraceId, Span)], counted: &mut Counted) {
+    fn add(&mut self, new: &[(TraceId, Span)], counted: &mut Vec<(u32, Tally)>) {
         let (earlier, identity) = (self.spans.len(), |span: &Span| (span.id, span.start_unix_nanos));
         let mut known: HashSet<_> = self.spans.iter().map(identity).collect();
         let new = new
@@ -133,24 +103,21 @@ impl Trace {
     }
 
     /// Divides the growth of the trace's total among the calls from position `first` on.
-    fn count_from(&self, first: usize, counted: &mut Counted) {
+    fn count_from(&self, first: usize, counted: &mut Vec<(u32, Tally)>) {
         let [before, after] = [&self.spans[..first], &self.spans].map(|spans| {
-            let kept = spans.iter().zip(duplicates::find(spans)).enumerate();
-            let kept = kept.filter(|(_, (_, is_duplicate))| !is_duplicate);
-            Vec::from_iter(kept.filter_map(|(at, (span, _))| Some((at, span.call()?.tally()))))
+            let mut spans = spans.to_vec();
+            duplicates::resolve(&mut spans);
+            let all = spans.iter().enumerate();
+            Vec::from_iter(all.filter_map(|(at, span)| Some((at, span.call()?.tally()))))
         });
         let sum = |calls: &[(usize, Tally)], at: usize| calls.iter().map(|(_, tally)| tally[at]).sum::<u64>();
         let mut growth: Tally = std::array::from_fn(|at| sum(&after, at).saturating_sub(sum(&before, at)));
-        counted.crosses_services |=
-            self.has_other_service && after.len() < self.spans.iter().filter_map(Span::call).count();
         for (at, mut share) in after.into_iter().filter(|(at, _)| *at >= first) {
             for (share, left) in share.iter_mut().zip(&mut growth) {
                 *share = (*share).min(*left);
                 *left -= *share;
             }
-            counted
-                .calls
-                .extend((share != Tally::default()).then_some((self.spans[at].row, share)));
+            counted.extend((share != Tally::default()).then_some((self.spans[at].row, share)));
         }
     }
 }
@@ -158,6 +125,7 @@ impl Trace {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::llm::Call;
 
     fn sum(tallies: impl Iterator<Item = Tally>) -> [u64; 3] {
         tallies.fold([0; 3], |[calls, input, output], tally| {
@@ -174,9 +142,7 @@ mod tests {
             for size in 1..=case.len() {
                 let mut recent = RecentCalls::default();
                 let counted = case.chunks(size).chain([&case[..]]).flat_map(|batch| {
-                    recent
-                        .add(batch.iter().map(|(span, _)| (TraceId([1; 16]), span.clone())).collect())
-                        .calls
+                    recent.add(batch.iter().map(|(span, _)| (TraceId([1; 16]), span.clone())).collect())
                 });
                 assert_eq!(sum(counted.map(|(_, tally)| tally)), expected, "{title}, {size}");
             }

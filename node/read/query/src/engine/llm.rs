@@ -50,9 +50,21 @@ impl<'c> Context<'c> {
     }
 
     fn resolve_steps(&self) -> Result<Arc<Steps>> {
+        let Some(mut steps) = self.reported_steps()? else {
+            return Ok(Arc::default());
+        };
+        steps.correct(self.corrections(&steps)?);
+        let steps = Arc::new(steps);
+        self.chunk
+            .remember(CACHE_NAME, Arc::clone(&steps) as _, steps.heap_bytes());
+        Ok(steps)
+    }
+
+    /// The step of each row by its own attributes; `None` if no column had to be read.
+    pub(crate) fn reported_steps(&self) -> Result<Option<Steps>> {
         let may_be_there = |key: &&str| self.chunk.may_contain(&span_column(key), &Static::Nil);
         if !llm::marking_keys().any(|key| may_be_there(&key)) {
-            return Ok(Arc::default());
+            return Ok(None);
         }
         let keys = Vec::from_iter(llm::keys().filter(may_be_there));
         self.chunk.expect(&Expected {
@@ -73,16 +85,11 @@ impl<'c> Context<'c> {
                 resolver.add_column(key.as_bytes(), || column.view(), &(0..self.rows as u32));
             }
         }
-        let mut steps = resolver.finish();
-        steps.remove(&self.duplicate_calls(&steps)?);
-        let steps = Arc::new(steps);
-        self.chunk
-            .remember(CACHE_NAME, Arc::clone(&steps) as _, steps.heap_bytes());
-        Ok(steps)
+        Ok(Some(resolver.finish()))
     }
 
-    /// The ascending rows of the calls that another span of the chunk describes too.
-    fn duplicate_calls(&self, steps: &Steps) -> Result<Vec<u32>> {
+    /// The ascending rows whose steps the other spans of the chunk change, with the steps that count.
+    fn corrections(&self, steps: &Steps) -> Result<Vec<(u32, Option<Step>)>> {
         let mut found = Vec::new();
         if steps.calls().nth(1).is_none() {
             return Ok(found);
@@ -95,22 +102,31 @@ impl<'c> Context<'c> {
             .filter(|calls| calls.len() > 1)
         {
             self.budget.check()?;
-            let (starts, durations, mut spans) = (self.starts()?, self.durations()?, Vec::new());
-            for row in self.run(calls[0])?.iter().filter(|row| !unfinished.contains(*row)) {
-                spans.push(duplicates::Span {
-                    row,
-                    id: self.span_id(row)?,
-                    parent: self.parent_id(row)?.unwrap_or_default(),
-                    start_unix_nanos: starts.get(row).cast_unsigned(),
-                    duration_nanos: durations.get(row),
-                    step: steps.at(row).cloned(),
-                });
-            }
-            let verdicts = spans.iter().zip(duplicates::find(&spans));
-            found.extend(verdicts.filter_map(|(span, is_duplicate)| is_duplicate.then_some(span.row)));
+            let run = self.run(calls[0])?;
+            let mut spans = self.spans_with(steps, run.iter().filter(|row| !unfinished.contains(*row)))?;
+            duplicates::resolve(&mut spans);
+            let changed = spans
+                .into_iter()
+                .filter(|span| span.step.as_ref() != steps.at(span.row));
+            found.extend(changed.map(|span| (span.row, span.step)));
         }
-        found.sort_unstable();
+        found.sort_unstable_by_key(|(row, _)| *row);
         Ok(found)
+    }
+
+    pub(crate) fn spans_with(&self, steps: &Steps, rows: impl Iterator<Item = u32>) -> Result<Vec<duplicates::Span>> {
+        let (starts, durations) = (self.starts()?, self.durations()?);
+        let span = |row| {
+            Ok(duplicates::Span {
+                row,
+                id: self.span_id(row)?,
+                parent: self.parent_id(row)?.unwrap_or_default(),
+                start_unix_nanos: starts.get(row).cast_unsigned(),
+                duration_nanos: durations.get(row),
+                step: steps.at(row).cloned(),
+            })
+        };
+        rows.map(span).collect()
     }
 
     /// The steps among `within`.

@@ -107,6 +107,23 @@ impl Key for CopiesKey {
     }
 }
 
+/// The traces whose model calls depend on spans in both of two blocks ([`model::llm::ties`]).
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct TiesKey(pub(crate) Pair);
+
+impl Key for TiesKey {
+    type Value = Arc<[TraceId]>;
+    const KIND: Kind = Kind::SharedTraces;
+
+    fn heap_bytes(&self, traces: &Self::Value) -> usize {
+        size_of_val(&**traces)
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        stored.has_block(self.0.0) && stored.has_block(self.0.1)
+    }
+}
+
 /// The union of some blocks' lists of split traces, by a hash of their ids.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct UnionKey(pub u128);

@@ -30,6 +30,7 @@ use crate::queries::request_counts;
 use crate::queries::search;
 use crate::queries::select;
 use crate::queries::select::Target;
+use crate::queries::summary::ScannedBlocks;
 use crate::queries::survey;
 use crate::queries::tags;
 use crate::snapshot::Snapshot;
@@ -45,7 +46,7 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
         has_spans: snapshot.has_live_spans(),
         ..LiveResult::default()
     };
-    let joined = joining_copies(&snapshot, plan, context, &mut result.stats).await?;
+    let joined = joining_blocks(&snapshot, plan, context, &mut result.stats).await?;
     let plan = joined.as_ref().unwrap_or(plan);
     let split_handling = split_handling(&snapshot, plan, context, &mut result.stats).await?;
     if let Some(mut traces) = plan.only_traces() {
@@ -96,8 +97,8 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
     Ok(result)
 }
 
-/// The plan that replaces one for live spans alone, if one of them was sent again after its flush.
-async fn joining_copies(
+/// The plan that replaces one for live spans alone, if a summary cannot count one of their traces without them.
+async fn joining_blocks(
     snapshot: &Snapshot,
     plan: &RemotePlan,
     context: &QueryContext,
@@ -106,9 +107,8 @@ async fn joining_copies(
     let RemotePlan::LiveMetrics(metrics) = plan else {
         return Ok(None);
     };
-    let copies = CopyFinder::new(snapshot, plan.window(), context);
-    let holders = Box::pin(copies.holders_of_live(stats)).await?;
-    Ok((!holders.is_empty()).then(|| RemotePlan::Metrics(Arc::clone(metrics))))
+    let joins = Box::pin(ScannedBlocks::new(snapshot, metrics, context).any_for_tails(stats)).await?;
+    Ok(joins.then(|| RemotePlan::Metrics(Arc::clone(metrics))))
 }
 
 /// The split traces that a metrics plan joins. Other plans choose for themselves.

@@ -1,6 +1,7 @@
 //! Finds the traces that have copies of a span in two chunks, because it was sent again after a flush.
 //!
-//! A metrics query that needs no whole traces joins only these, and counts all other spans where they lie.
+//! A metrics query that needs no whole traces joins only these, and counts all other spans where they lie. A query from summaries
+//! scans their blocks, and also looks for late parts of spans and for model calls that a flush has cut ([`Sought`]).
 //!
 //! ```text
 //! blocks that overlap in time, tails ─► the traces that they share ─► those traces' span ids ─► ids that repeat
@@ -8,27 +9,31 @@
 //! Invariant: the comparison depends on no query. It reads every row of the shared traces, hidden or not, so its result for
 //! two blocks holds for ever and is cached. Only the first query would pay for it, so none is charged its bytes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::{BlockRecord, Settlement};
+use catalog::BlockRecord;
+use futures::StreamExt as _;
 use hashbrown::{HashMap, HashSet};
 use model::column::Cell;
 use model::parts::kinds_agree;
+use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRead, ColumnRef, Expected, TimeRange};
+use query::trace_reader::TraceReader;
 use seeded_bugs::SeededBug;
 use shard::read::blocks::{OpenBlock, Probes};
 
-use crate::caches::shared_traces::{CopiesKey, FilteredBlock, Pair, of_pair, pair};
+use crate::caches::shared_traces::{CopiesKey, FilteredBlock, Pair, TiesKey, of_pair, pair};
 use crate::context::QueryContext;
 use crate::error::Result;
 use crate::execute::driver::Driver;
 use crate::execute::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::plan::job::{Job, row_group_jobs};
 use crate::plan::opening::{few_listed, open_leading, read_filters};
+use crate::plan::parts;
 use crate::plan::scan_plan::{report, tail_jobs};
 use crate::plan::tail_parts::{live_times, shared_by_parts, shared_with_blocks};
 use crate::snapshot::Snapshot;
@@ -36,6 +41,19 @@ use crate::stats::ScanStats;
 
 /// Pairs of blocks whose span ids are in memory at once.
 const PAIRS_AT_ONCE: usize = 64;
+
+/// The reason for which the pieces of a trace cannot be counted one by one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Sought {
+    /// Rows of one span at the same time.
+    Copies,
+    /// Rows of one span at any times: a late part has a time of its own.
+    Parts,
+    /// Binding [`model::llm::ties`], which include the copies and parts of model calls.
+    Ties,
+}
+
+pub(crate) type BlockPair<'r> = [&'r Arc<BlockRecord>; 2];
 
 /// The traces of a chunk that another chunk may hold too.
 #[derive(Debug, Default)]
@@ -54,11 +72,15 @@ impl Shared {
 /// The shared traces by block; `None` stands for the tails.
 type SharedByHome = HashMap<Option<BlockId>, Shared>;
 
-/// A row's trace, span id and kind, and the position of its block in [`SpanIds::homes`].
+/// A row's trace, span id and kind, and the position of its block in [`SpanIds::homes`]. A tie has [`BINDING`] or [`LOOSE`] as its kind.
 type Row = (u128, u64, u8, u32);
 
-/// Lists the rows of shared traces.
+const BINDING: u8 = 0;
+const LOOSE: u8 = 1;
+
+/// Lists the rows of shared traces, or their ties.
 struct SpanIds {
+    lists_ties: bool,
     homes: Vec<(Option<BlockId>, Shared)>,
     rows: Mutex<Vec<Row>>,
 }
@@ -68,6 +90,7 @@ pub(crate) struct CopyFinder<'a> {
     /// The query's snapshot with every trace visible.
     snapshot: Arc<Snapshot>,
     window: TimeRange,
+    sought: Sought,
     context: &'a QueryContext,
 }
 
@@ -81,8 +104,13 @@ impl<'a> CopyFinder<'a> {
         Self {
             snapshot,
             window,
+            sought: Sought::Copies,
             context,
         }
+    }
+
+    pub(crate) fn seeking(self, sought: Sought) -> Self {
+        Self { sought, ..self }
     }
 
     /// The traces of which a live span may have a copy in another part of the tails or in a block.
@@ -97,76 +125,38 @@ impl<'a> CopyFinder<'a> {
     ///
     /// Errors: budget errors. Unreadable data is reported in `stats`.
     pub(crate) async fn of_blocks(&self, is_narrow: bool, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
-        let by_pair = self.of_pairs(|_, _| true, is_narrow, stats).await?;
+        let by_pair = self.of_pairs(&self.pairs(), is_narrow, stats).await?;
         Ok(by_pair.iter().flat_map(|(_, traces)| traces.iter().copied()).collect())
     }
 
-    /// The blocks that have a copy of a live span, or of a span in another block while a merge of either is still to come.
+    /// The traces that are found in the tails and a block, by block. `None` stands for another part of the tails.
     ///
     /// Errors: budget errors. Unreadable data is reported in `stats`.
-    pub(crate) async fn unsettled_holders(&self, stats: &mut ScanStats) -> Result<BTreeSet<BlockId>> {
-        let is_compared = |one: &BlockRecord, other: &BlockRecord| {
-            let both = [&one.extent, &other.extent];
-            both.iter().any(|extent| extent.settlement != Settlement::Settled)
-                && !both.iter().any(|extent| extent.is_thinned)
-        };
-        let pairs = self.of_pairs(is_compared, false, stats).await?.into_iter();
-        let mut holders = self.holders_of_live(stats).await?;
-        holders.extend(pairs.flat_map(|((one, other), _)| [one, other]));
-        Ok(holders)
-    }
-
-    /// The blocks that have a copy of a live span, here or at a leader that has claimed its trace.
-    ///
-    /// Errors: budget errors. Unreadable data is reported in `stats`.
-    pub(crate) async fn holders_of_live(&self, stats: &mut ScanStats) -> Result<BTreeSet<BlockId>> {
-        let of_tails = self.of_tails_by_block(stats).await?.into_iter();
-        let mut holders = BTreeSet::from_iter(of_tails.filter_map(|(block, _)| block));
-        let (leaders, mut missing) = (&self.snapshot.scanned, Vec::new());
-        let is_examined = |record: &&Arc<BlockRecord>| {
-            !leaders.claimed.is_empty() && record.max_unix_nanos >= leaders.claimed_from_unix_nanos
-        };
-        let examined = self
-            .snapshot
-            .blocks_in(self.window)
-            .filter(is_examined)
-            .cloned()
-            .collect();
-        for block in read_filters(
-            &self.snapshot,
-            &self.context.blocks,
-            examined,
-            Probes::Any,
-            &mut missing,
-        )
-        .await
-        {
-            holders.extend(
-                leaders
-                    .claimed
-                    .iter()
-                    .any(|trace| block.may_hold(trace))
-                    .then_some(block.record.id),
-            );
-        }
-        report(missing, stats);
-        Ok(holders)
-    }
-
-    /// `None` stands for another part of the tails.
-    async fn of_tails_by_block(&self, stats: &mut ScanStats) -> Result<Vec<(Option<BlockId>, Vec<TraceId>)>> {
+    pub(crate) async fn of_tails_by_block(
+        &self,
+        stats: &mut ScanStats,
+    ) -> Result<Vec<(Option<BlockId>, Vec<TraceId>)>> {
         let snapshot = &*self.snapshot;
         let live = live_times(snapshot);
         let mut missing = Vec::new();
-        if !live.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos) {
+        let reach = self.window.widened(self.reach_nanos());
+        if !live.overlaps(reach.start_unix_nanos, reach.end_unix_nanos) {
             return Ok(Vec::new());
         }
-        let may_have_copies = |record: &&Arc<BlockRecord>| snapshot.overlaps_ranges(record) && overlaps(record, &live);
-        let near = snapshot
-            .blocks_in(self.window)
-            .filter(may_have_copies)
-            .cloned()
-            .collect();
+        let has_parts = self.sought != Sought::Copies && parts::may_be_apart(snapshot, None, self.context).await;
+        let is_live_inside = live.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos);
+        let is_compared = |record: &&Arc<BlockRecord>| {
+            let counts = match has_parts || self.sought == Sought::Ties {
+                true => is_live_inside || self.is_inside(record),
+                false => is_live_inside && self.is_inside(record),
+            };
+            let is_near = overlaps(record, &live) || (has_parts && record.is_joined_with(&live));
+            counts && is_near && snapshot.overlaps_ranges(record)
+        };
+        let near = Vec::from_iter(snapshot.blocks_in(reach).filter(is_compared).cloned());
+        if near.is_empty() && !is_live_inside {
+            return Ok(Vec::new());
+        }
         let blocks = &self.context.blocks;
         let near = read_filters(snapshot, blocks, near, Probes::Any, &mut missing).await;
         let (mut shared, mut in_tails) = (SharedByHome::new(), shared_by_parts(snapshot));
@@ -177,7 +167,14 @@ impl<'a> CopyFinder<'a> {
         let mut jobs = Vec::new();
         if !in_tails.is_empty() {
             shared.entry(None).or_default().listed = in_tails;
-            tail_jobs(snapshot, blocks, (self.window, 0), &mut jobs, &mut missing).await;
+            tail_jobs(
+                snapshot,
+                blocks,
+                (self.window, self.reach_nanos()),
+                &mut jobs,
+                &mut missing,
+            )
+            .await;
         }
         report(missing, stats);
         let repeated = self.compare(shared, &near, Probes::Any, jobs, stats).await?.into_iter();
@@ -185,30 +182,74 @@ impl<'a> CopyFinder<'a> {
         Ok(of_tails.map(|([_, other], traces)| (other, traces)).collect())
     }
 
-    /// The pairs of blocks that have copies, with the traces of these.
-    async fn of_pairs(
+    /// How far outside the window, or from each other, two chunks are compared.
+    fn reach_nanos(&self) -> u64 {
+        match self.sought {
+            Sought::Copies => 0,
+            Sought::Parts | Sought::Ties => JOINED_WITHIN_NANOS,
+        }
+    }
+
+    fn is_inside(&self, record: &BlockRecord) -> bool {
+        record.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos)
+    }
+
+    fn may_have_copies(&self, [one, other]: BlockPair<'_>) -> bool {
+        self.is_inside(one) && self.is_inside(other) && overlaps(other, &one.times())
+    }
+
+    /// The pairs of blocks in which something may be found, by the catalog alone.
+    pub(crate) fn pairs(&self) -> Vec<BlockPair<'_>> {
+        let reach = self.reach_nanos();
+        let mut all = Vec::from_iter(self.snapshot.blocks_in(self.window.widened(reach)));
+        all.sort_by_key(|record| record.min_unix_nanos);
+        // One block of a pair lists traces, and most blocks list none.
+        let listing = Vec::from_iter(all.iter().copied().filter(|record| record.lists_traces()));
+        let (mut later_listing, mut pairs) = (listing.as_slice(), Vec::new());
+        for (at, one) in all.iter().copied().enumerate() {
+            let mut later = later_listing;
+            if one.lists_traces() {
+                (later, later_listing) = (&all[at + 1..], &later_listing[1..]);
+            }
+            let until = one.max_unix_nanos.saturating_add(reach);
+            let near = later.iter().take_while(|other| other.min_unix_nanos <= until);
+            let sharing = near.filter(|other| one.may_share_traces(other));
+            pairs.extend(sharing.map(|other| [one, *other]).filter(|pair| match self.sought {
+                Sought::Copies => self.may_have_copies(*pair),
+                Sought::Parts | Sought::Ties => pair.iter().any(|record| self.is_inside(record)),
+            }));
+        }
+        pairs
+    }
+
+    /// Those of `pairs` in which something is found, with its traces. `is_narrow` matters only to a seeded bug.
+    ///
+    /// Errors: budget errors. Unreadable data is reported in `stats`.
+    pub(crate) async fn of_pairs(
         &self,
-        is_compared: fn(&BlockRecord, &BlockRecord) -> bool,
+        pairs: &[BlockPair<'_>],
         is_narrow: bool,
         stats: &mut ScanStats,
     ) -> Result<Vec<(Pair, Arc<[TraceId]>)>> {
-        let caches = &self.context.caches;
-        let mut inside: Vec<_> = self.snapshot.blocks_in(self.window).collect();
-        inside.sort_by_key(|record| record.min_unix_nanos);
+        let (caches, seeks_ties) = (&self.context.caches, self.sought == Sought::Ties);
         let (mut found, mut unknown) = (Vec::new(), Vec::new());
-        for (at, one) in inside.iter().enumerate() {
-            let times = one.times();
-            let later = inside[at + 1..]
-                .iter()
-                .take_while(|other| other.min_unix_nanos <= one.max_unix_nanos);
-            for other in
-                later.filter(|other| is_compared(one, other) && one.may_share_traces(other) && overlaps(other, &times))
-            {
-                match caches.get(&CopiesKey(pair(one, other))) {
-                    Some(traces) => found.push((pair(one, other), traces)),
-                    None => unknown.push([*one, *other]),
-                }
+        for &[one, other] in pairs {
+            let cached = match seeks_ties {
+                true => caches.get(&TiesKey(pair(one, other))),
+                false => caches.get(&CopiesKey(pair(one, other))),
+            };
+            match cached {
+                Some(traces) => found.push((pair(one, other), traces)),
+                None => unknown.push([one, other]),
             }
+        }
+        if self.sought == Sought::Parts {
+            let far = unknown.iter().filter(|pair| !self.may_have_copies(**pair)).flatten();
+            let far = BTreeMap::from_iter(far.map(|record| (record.id, Arc::clone(record))));
+            let with_parts = parts::with_parts(&self.snapshot, far.into_values().collect(), self.context);
+            let with_parts: HashSet<BlockId> = with_parts.collect().await;
+            let has_parts = |record: &&Arc<BlockRecord>| with_parts.contains(&record.id);
+            unknown.retain(|pair| self.may_have_copies(*pair) || pair.iter().any(has_parts));
         }
         for pairs in unknown.chunks(PAIRS_AT_ONCE) {
             let mut cost = ScanStats::default();
@@ -219,7 +260,12 @@ impl<'a> CopyFinder<'a> {
                 if is_narrow && seeded_bugs::is(SeededBug::CachesNarrowedScan) {
                     traces.clear();
                 }
-                if cost.missing.is_empty() {
+                if !cost.missing.is_empty() {
+                    continue;
+                }
+                if seeks_ties {
+                    caches.insert(TiesKey(key), traces.into());
+                } else {
                     caches.insert(CopiesKey(key), traces.into());
                 }
             }
@@ -231,7 +277,7 @@ impl<'a> CopyFinder<'a> {
 
     async fn compare_pairs(
         &self,
-        pairs: &[[&Arc<BlockRecord>; 2]],
+        pairs: &[BlockPair<'_>],
         stats: &mut ScanStats,
     ) -> Result<HashMap<Pair, Vec<TraceId>>> {
         let records = BTreeMap::from_iter(pairs.iter().flatten().map(|record| (record.id, Arc::clone(record))));
@@ -288,12 +334,20 @@ impl<'a> CopyFinder<'a> {
         }
         let mut homes = Vec::from_iter(shared);
         homes.sort_by_key(|(home, _)| *home);
-        let rows = Mutex::default();
+        let (rows, lists_ties) = (Mutex::default(), self.sought == Sought::Ties);
         let unmetered = QueryContext {
             budget: context.budget.unmetered(),
             ..context.clone()
         };
-        let mut driver = Driver::new(&self.snapshot, &unmetered, SpanIds { homes, rows });
+        let mut driver = Driver::new(
+            &self.snapshot,
+            &unmetered,
+            SpanIds {
+                lists_ties,
+                homes,
+                rows,
+            },
+        );
         let mut rest = holders.as_slice();
         while !(rest.is_empty() && jobs.is_empty()) {
             let mut missing = Vec::new();
@@ -342,6 +396,29 @@ impl SpanIds {
         Vec::from_iter((0..is_wanted.len()).filter(|at| is_wanted[*at]))
     }
 
+    fn are_related(&self, kind: u8, other: u8) -> bool {
+        match self.lists_ties {
+            true => kind == BINDING || other == BINDING,
+            false => kinds_agree(kind, other),
+        }
+    }
+
+    fn add_ties(&self, home: usize, chunk: &dyn Chunk, budget: &Budget) -> query::Result<()> {
+        let ids = chunk.traces()?.ids;
+        let shared = (0..).zip(ids).filter(|(_, trace)| self.homes[home].1.contains(trace));
+        let shared = Vec::from_iter(shared.map(|(ordinal, _)| ordinal));
+        if shared.is_empty() {
+            return Ok(());
+        }
+        let ties = TraceReader::new(chunk, budget).ties(&shared)?;
+        budget.hold(ties.len() * size_of::<Row>())?;
+        self.rows.lock().extend(ties.into_iter().map(|(ordinal, tie)| {
+            let kind = if tie.binds { BINDING } else { LOOSE };
+            (ids[ordinal as usize].to_u128(), tie.id, kind, home as u32)
+        }));
+        Ok(())
+    }
+
     fn repeated(&self, budget: &Budget) -> HashMap<[Option<BlockId>; 2], Vec<TraceId>> {
         let mut rows = std::mem::take(&mut *self.rows.lock());
         rows.sort_unstable();
@@ -354,7 +431,7 @@ impl SpanIds {
             // Two of each kind and home show all that more would.
             let few = Vec::from_iter(same_id.chunk_by(|a, b| a == b).flat_map(|equal| equal.iter().take(2)));
             for (at, one) in few.iter().enumerate() {
-                for other in few[at + 1..].iter().filter(|other| kinds_agree(one.2, other.2)) {
+                for other in few[at + 1..].iter().filter(|other| self.are_related(one.2, other.2)) {
                     let homes = [one.3.min(other.3), one.3.max(other.3)].map(|home| self.homes[home as usize].0);
                     let traces = repeated.entry(homes).or_default();
                     if traces.last() != Some(&trace) {
@@ -381,6 +458,9 @@ impl ScanOperator for SpanIds {
         let Ok(home) = self.homes.binary_search_by_key(&site.job.home(), |(home, _)| *home) else {
             return Ok(ChunkOutcome::default());
         };
+        if self.lists_ties {
+            return self.add_ties(home, chunk, budget).map(|()| ChunkOutcome::default());
+        }
         chunk.expect(&Expected {
             columns: vec![ColumnRef::SpanId, ColumnRef::Kind],
             traces: true,

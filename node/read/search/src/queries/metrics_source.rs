@@ -30,16 +30,14 @@ where
     E: From<Error>,
     F: Future<Output = Result<Vec<Arc<Snapshot>>, E>>,
 {
-    let mut plan = context
+    let plan = context
         .view
         .as_ref()
         .map(|view| Arc::new(plan.within(view)))
         .unwrap_or(plan);
     if let Some(widened) = summary::widened(stored, &plan)? {
-        let snapshots = snapshots(RemotePlan::LiveMetrics(Arc::clone(&widened))).await?;
-        if summary::scans_model_calls(&snapshots, &widened) {
-            plan = widened;
-        } else if let Some(summarised) = summary::answer(&snapshots, &plan, context).await? {
+        let snapshots = snapshots(RemotePlan::LiveMetrics(widened)).await?;
+        if let Some(summarised) = summary::answer(&snapshots, &plan, context).await? {
             return Ok(summarised);
         }
     }

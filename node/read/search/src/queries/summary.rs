@@ -2,25 +2,26 @@
 //!
 //! ```text
 //! blocks in the window ─► by day, from rollups and blocks ─► sum of the day, cached ─┬► MetricsPartial
-//! live and spooled spans, blocks with copies of resent spans ─► scan ────────────────┤
+//! live and spooled spans, blocks whose traces do not add up ─► scan ─────────────────┤
 //! the edges of an instant query, which are no whole cells ─► scan ───────────────────┘
 //! ```
 //! A cached sum lists its blocks. Newer blocks are added to it, and it is recomputed if one of its blocks was removed,
 //! so merges and deletions need not invalidate anything.
 //!
-//! Invariants: the series equal those of a scan unless a model call has spans that no flush saw together
-//! ([`scans_model_calls`]); every block that is not counted is reported.
+//! Invariants: the series equal those of a scan, within the bounds of `scanned_blocks`; every block that is not counted is
+//! reported.
 
 pub mod edges;
 mod erased_services;
 mod hidden_traces;
+mod scanned_blocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use block::summary::model_usage::Caveats;
 use block::summary::{Detail, Grain, OPERATIONS_MAX, SERVICES_MAX};
-use catalog::{BlockRecord, SplitTraces};
+use catalog::BlockRecord;
 use futures::{StreamExt as _, TryStreamExt as _};
 use model::BlockId;
 use query::metrics::partial::LegPartial;
@@ -34,10 +35,10 @@ use summaries::{Binning, DayKey, DaySum, Decoder, Flaws};
 use self::edges::Division;
 pub use self::erased_services::ErasedServices;
 pub(crate) use self::hidden_traces::may_hold_hidden;
+pub(crate) use self::scanned_blocks::ScannedBlocks;
 use crate::chunk::TableChunk;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
-use crate::execute::copies::CopyFinder;
 use crate::queries::metrics_query::{MetricsAnswer, measure, measure_live};
 use crate::snapshot::{Snapshot, rfc3339};
 use crate::stats::ScanStats;
@@ -45,9 +46,6 @@ use crate::stats::ScanStats;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 /// A short range with at most this many spans is scanned: that takes a quarter of a second, and gives exemplars.
 const SCANNED_SPANS_MAX: u64 = 10_000_000;
-/// The blocks and spans up to which [`scans_model_calls`] holds: one round of opening blocks, and a few row groups.
-const FEW_BLOCKS: usize = 32;
-const FEW_SPANS: u64 = 1_000_000;
 /// From this many cells on, the edges of an instant query are a small part of it.
 const INSTANT_CELLS_MIN: u64 = 240;
 /// Days summed concurrently, and summaries fetched concurrently per day: 64 reads in flight.
@@ -64,25 +62,6 @@ pub fn widened(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Result<Option
         return Ok(None);
     }
     Ok(Some(Arc::new(plan.at_whole_cells()?)))
-}
-
-/// Whether model calls are scanned although summaries have them. Those count a call twice while one of its spans is live and the
-/// other flushed, or if the leader changed between the two. That shows only in small totals, whose scan is cheap.
-pub(crate) fn scans_model_calls(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
-    let blocks = || {
-        snapshots
-            .iter()
-            .flat_map(|snapshot| snapshot.blocks_in(plan.intervals().window()))
-    };
-    let is_live = |snapshot: &Arc<Snapshot>| !snapshot.without_blocks().is_empty();
-    plan.summary_pipelines()
-        .iter()
-        .flatten()
-        .any(|pipeline| pipeline.usage.is_some())
-        && blocks().nth(FEW_BLOCKS).is_none()
-        && (1..=FEW_SPANS).contains(&blocks().map(|record| record.spans).sum())
-        && thinned_until(snapshots, plan).is_none()
-        && (snapshots.iter().any(is_live) || blocks().any(|record| record.split_traces != SplitTraces::default()))
 }
 
 fn may_scan(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
@@ -132,11 +111,7 @@ pub async fn answer(
         let (mut legs, mut stats) = (Vec::new(), ScanStats::default());
         let division = Division::of(snapshot, &plan, context.budget.limits());
         stats.missing.extend(division.note());
-        let counts_spans = pipelines.iter().all(|pipeline| pipeline.usage.is_none());
-        let scanned = match counts_spans || !snapshot.scanned.claimed.is_empty() {
-            true => with_copies(snapshot, &plan, context, &mut stats).await?,
-            false => BTreeSet::new(),
-        };
+        let scanned = Box::pin(ScannedBlocks::new(snapshot, &plan, context).choose(&mut stats)).await?;
         let (mut uncounted, erased) = (0, ErasedServices::new(&snapshot.hidden_by));
         let needs_names = pipelines.iter().any(|pipeline| pipeline.needs_names);
         let named = Vec::from_iter(
@@ -197,9 +172,12 @@ pub async fn answer(
         answer.partial.merge(MetricsPartial { legs }, series_max);
         answer.stats.add(stats);
 
-        let in_window = || snapshot.blocks_in(plan.intervals().window());
-        let with_copies = in_window().filter(|record| scanned.contains(&record.id));
-        let mut parts = vec![measure_live(snapshot.with_blocks(with_copies), &plan, context).await?];
+        let rest = Snapshot {
+            // These blocks come without the lists of long traces.
+            judged_at: None,
+            ..snapshot.with_blocks(scanned.iter().filter_map(|id| snapshot.view.block(*id)))
+        };
+        let mut parts = vec![measure_live(rest, &plan, context).await?];
         for edge in division.edges {
             let blocks = snapshot.blocks_in(edge).filter(|record| !scanned.contains(&record.id));
             let blocks = Arc::new(snapshot.with_blocks(blocks).without_tails());
@@ -217,27 +195,6 @@ pub async fn answer(
         .missing
         .extend(note.map(|note| Code::Summarised.because(note)));
     Ok(Some((plan, answer)))
-}
-
-/// The blocks to scan, because their summaries would count a resent span twice. If they are too large, `stats` says so instead.
-async fn with_copies(
-    snapshot: &Snapshot,
-    plan: &MetricsPlan,
-    context: &QueryContext,
-    stats: &mut ScanStats,
-) -> Result<BTreeSet<BlockId>> {
-    let finder = CopyFinder::new(snapshot, plan.intervals().window(), context);
-    let blocks = Box::pin(finder.unsettled_holders(stats)).await?;
-    let records = blocks.iter().filter_map(|id| snapshot.view.block(*id));
-    if records.map(|record| record.spans).sum::<u64>() <= SCANNED_SPANS_MAX {
-        return Ok(blocks);
-    }
-    let note = format!(
-        "spans that were sent twice count twice until {} blocks are merged",
-        blocks.len()
-    );
-    stats.missing.push(Code::Summarised.because(note));
-    Ok(BTreeSet::new())
 }
 
 /// Whether a query that could be scanned is large enough to use summaries, and its intervals align with their cells.

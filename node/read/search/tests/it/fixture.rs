@@ -440,16 +440,21 @@ impl Fixture {
 
     /// Replaces a block's record with a copy that has no list of split traces.
     pub(crate) fn unlist(&self, id: BlockId) {
+        self.change_record(id, |record| record.split_traces = SplitTraces::All);
+    }
+
+    /// Replaces a block's record with a changed copy.
+    pub(crate) fn change_record(&self, id: BlockId, change: impl FnOnce(&mut BlockRecord)) {
         let view = self.catalog.view();
         let record = (**view.block(id).unwrap()).clone();
         let mut object = (**view.object(record.object).unwrap()).clone();
         object.id = ObjectId((self.flusher.new_block_id)());
-        let changed = BlockRecord {
+        let mut changed = BlockRecord {
             id: (self.flusher.new_block_id)(),
             object: object.id,
-            split_traces: SplitTraces::All,
             ..record
         };
+        change(&mut changed);
         let replace = Command::Replace {
             old: vec![id],
             objects: vec![object],

@@ -11,7 +11,7 @@ use model::{Generation, LogIndex, Scope, ShardId, TraceId};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use proptest::prelude::*;
 use query::budget::{Budget, Limits};
-use query::metrics::Intervals;
+use query::metrics::{Intervals, MetricsPlan, SeriesSet};
 use query::source::TimeRange;
 use query::tags::{TagFilter, TagNames, TagValues};
 use query::{SearchPlan, SearchRequest, TraceSelector};
@@ -21,6 +21,7 @@ use search::distributed::remote_plan::{Hidden, RemotePlan, TagLookup};
 use search::distributed::scan_request::{ScanQuery, ScanRequest, Tails};
 use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
+use search::stats::ScanStats;
 use search::trace::{TraceSources, whole_trace};
 use shard::cataloging::catalog_client::CatalogClient as _;
 use shard::flush::Flusher;
@@ -243,18 +244,21 @@ impl Cluster {
         }
         let days = Intervals::range(NOW - 24 * HOUR, NOW + 24 * HOUR, HOUR).unwrap();
         let plan = metrics_plan("{} | count_over_time() by (status)", days).into_long_range();
-        let widened = search::queries::summary::widened(&[], &plan).unwrap().unwrap();
-        self.check(
-            Some(RemotePlan::LiveMetrics(widened)),
-            "summaries",
-            async |snapshot, context| {
-                let snapshots = [Arc::clone(snapshot)];
-                let answer = search::queries::summary::answer(&snapshots, &plan, context).await;
-                let (plan, answer) = answer.unwrap().unwrap();
-                answer.partial.finish(&plan, &context.budget).unwrap()
-            },
-        )
-        .await;
+        self.summarised(&plan).await;
+    }
+
+    /// The answer from summaries, which has to be the same with and without leaders.
+    pub(crate) async fn summarised(&mut self, plan: &MetricsPlan) -> (SeriesSet, ScanStats) {
+        let widened = search::queries::summary::widened(&[], plan).unwrap().unwrap();
+        let mut answers = Vec::new();
+        for snapshot in self.snapshots(Some(RemotePlan::LiveMetrics(widened))).await {
+            let (snapshots, context) = ([snapshot], self.context());
+            let answer = search::queries::summary::answer(&snapshots, plan, &context).await;
+            let (plan, answer) = answer.unwrap().unwrap();
+            answers.push((answer.partial.finish(&plan, &context.budget).unwrap(), answer.stats));
+        }
+        assert_eq!(answers[1].0, answers[0].0, "{}", plan.text());
+        answers.remove(1)
     }
 
     async fn check_tags(&mut self, window: TimeRange) {
@@ -585,7 +589,7 @@ async fn leaders_fold_parts_and_follow_links_as_one_node_does() {
         cluster.flush(bits).await;
         cluster.send(second);
         let cluster = tokio::sync::Mutex::new(cluster);
-        let scan = async |plan: Arc<query::metrics::MetricsPlan>| {
+        let scan = async |plan: Arc<MetricsPlan>| {
             let mut cluster = cluster.lock().await;
             let [_, coordinator] = cluster.snapshots(Some(RemotePlan::Metrics(Arc::clone(&plan)))).await;
             let answer = search::queries::metrics_query::measure(&coordinator, &plan, &cluster.context(), None).await;

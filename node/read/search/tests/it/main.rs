@@ -55,6 +55,7 @@ mod stand_ins;
 #[allow(dead_code, reason = "the tests of `shard` use the rest")]
 mod store_fixture;
 mod summaries;
+mod summaries_of_pieces;
 mod threads;
 mod trace_indexes;
 mod unit;

@@ -66,15 +66,15 @@ proptest! {
     ) {
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             let (mut fixture, start) = (Fixture::new(), THEN - minutes * MINUTE);
-            let mut wrappers = Vec::new();
+            let (mut wrappers, mut sent) = (Vec::new(), 0);
             for (mut spans, then) in batches {
-                // Each call gets a second span around it, in its own batch or in the next one that is flushed.
+                // Each call gets a second span around it, in another service, in its own batch or in the next.
                 spans.iter_mut().for_each(|span| span.parent_span_id = vec![7; 8]);
-                let around = |span: &Span| Span { span_id: vec![7; 8], parent_span_id: Vec::new(), ..span.clone() };
+                let around = |span: &Span| Span { span_id: vec![7; 8], parent_span_id: Vec::new(), kind: span.kind ^ 1, ..span.clone() };
                 wrappers.extend(spans.iter().map(around));
-                if then > 0 {
-                    spans.extend(wrappers.drain(..wrappers.len() - spans.len() / 2));
-                }
+                let is_whole = sent == 0;
+                sent += spans.len();
+                spans.extend(wrappers.drain(..wrappers.len() - spans.len() / 2));
                 fixture.send(&spans);
                 if then > 0 {
                     fixture.flush().await;
@@ -92,7 +92,7 @@ proptest! {
                         assert_eq!(summed, scanned, "{query}");
                         assert!(query == QUERIES[4] || stats.missing.is_empty(), "{query}");
                         assert_eq!(stats.missing, answer.stats.missing, "{query}");
-                        assert!(stats.row_groups == 0 || intervals.is_instant(), "{query}");
+                        assert!(stats.row_groups == 0 || intervals.is_instant() || !is_whole, "{query}");
                     }
                 }
             }

@@ -378,7 +378,7 @@ async fn check(fixture: &mut Fixture, spans: &[Sent], plan: &Plan) -> usize {
     summarised
 }
 
-async fn rewrite(fixture: &Fixture, rewrite: Rewrite) {
+pub(crate) async fn rewrite(fixture: &Fixture, rewrite: Rewrite) {
     let compactor = fixture.compactor();
     for record in fixture.snapshot().await.blocks() {
         let output = compactor.merger().rewrite(record.id, rewrite.clone()).await.unwrap();

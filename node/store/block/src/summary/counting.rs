@@ -15,6 +15,7 @@ use model::proto::write_bytes;
 use model::table::Interner;
 use model::weight::ONE;
 
+use super::model_usage::ModelCalls;
 use super::request_counting::{RequestCounter, weights};
 use super::totals::Totals;
 use super::{
@@ -41,6 +42,7 @@ pub(crate) struct RowCounter {
     counted: Option<SpanSummaries>,
     spans: SpanCounter,
     requests: RequestCounter,
+    calls: ModelCalls,
     gathered_rows: usize,
 }
 
@@ -50,6 +52,7 @@ impl RowCounter {
             counted: None,
             spans: SpanCounter::default(),
             requests: RequestCounter::new(rules),
+            calls: ModelCalls::default(),
             gathered_rows: 0,
         }
     }
@@ -68,6 +71,7 @@ impl RowCounter {
         }
         self.gathered_rows += layout.rows();
         self.spans.add(sources, ids, layout)?;
+        self.calls.add(ModelCalls::count(sources, layout)?);
         self.requests.add(sources, ids, layout)
     }
 
@@ -80,6 +84,7 @@ impl RowCounter {
             fine,
             hours,
             counts: Some(self.requests.finish()),
+            calls: self.calls,
         });
         sum
     }

@@ -11,15 +11,14 @@ use std::sync::Arc;
 
 use model::ByteReader;
 use model::cells::interval_of;
-use model::llm::duplicates::Span;
-use model::llm::recent::{RecentCalls, Tally};
-use model::llm::{Resolver, Step, Steps, UNCACHED};
+use model::llm::duplicates::{self, Span};
+use model::llm::{Resolver, Steps, Tally, UNCACHED};
 use model::proto::{write_sized, write_varint};
 
 use super::{Service, service_of};
 use crate::error::Result;
+use crate::order::{Layout, NONE, bases};
 use crate::rows::RowsView;
-use crate::section::service_name;
 
 /// A block with more cells stores none, and is scanned.
 const CELLS_MAX: usize = 100_000;
@@ -68,7 +67,7 @@ pub struct Caveats {
 }
 
 impl Caveats {
-    pub(super) fn add(&mut self, other: Self) {
+    fn add(&mut self, other: Self) {
         self.has_former_counts |= other.has_former_counts;
         self.crosses_services |= other.crosses_services;
     }
@@ -85,58 +84,107 @@ fn steps_of(rows: &RowsView<'_>) -> Steps {
     resolver.finish()
 }
 
-impl ModelUsage {
-    /// Counts the finished spans, except the ascending rows `left_out`, which are numbered through all sources, and the requests
-    /// that `recent` has counted.
-    pub(super) fn count(
-        sources: &[RowsView<'_>],
-        left_out: &[u32],
-        recent: &mut RecentCalls,
-    ) -> Result<(Option<Self>, Caveats)> {
-        let (steps, bases) = (
-            Vec::from_iter(sources.iter().map(steps_of)),
-            crate::order::bases(sources),
-        );
-        for (rows, steps) in sources.iter().zip(&steps) {
-            for at in steps.calls().map(|(row, _)| row as usize) {
-                let service = service_name(rows.resources.get(rows.resource[at] as usize))?;
-                recent.expect(rows.traces[rows.trace[at] as usize], service.unwrap_or_default());
-            }
+/// The model calls of some spans.
+#[derive(Debug, Clone)]
+pub(super) struct ModelCalls {
+    /// `None` if there are too many cells, or if some spans are from a summary without extension 2.
+    pub(super) usage: Option<ModelUsage>,
+    pub(super) caveats: Caveats,
+}
+
+/// The calls of no spans.
+impl Default for ModelCalls {
+    fn default() -> Self {
+        Self {
+            usage: Some(ModelUsage::default()),
+            ..Self::UNKNOWN
         }
-        let mut batch = Vec::new();
-        for ((rows, steps), base) in sources.iter().zip(&steps).zip(&bases).filter(|_| !recent.is_empty()) {
-            let is_wanted = Vec::from_iter(rows.traces.iter().map(|trace| recent.wants(trace)));
-            for at in (0..rows.len()).filter(|at| is_wanted[rows.trace[*at] as usize]) {
-                let span = Span {
-                    row: base + at as u32,
+    }
+}
+
+impl ModelCalls {
+    pub(super) const UNKNOWN: Self = Self {
+        usage: None,
+        caveats: Caveats {
+            has_former_counts: false,
+            crosses_services: false,
+        },
+    };
+
+    /// Counts the finished spans in `layout`, each trace by itself.
+    pub(super) fn count(sources: &[RowsView<'_>], layout: &Layout) -> Result<Self> {
+        let (steps, bases) = (Vec::from_iter(sources.iter().map(steps_of)), bases(sources));
+        let rows = rows_of_calling_traces(&steps, &bases, layout);
+        let place = |row: u32| {
+            let source = bases.partition_point(|base| *base <= row) - 1;
+            (&sources[source], (row - bases[source]) as usize, &steps[source])
+        };
+        let (mut usage, mut caveats) = (ModelUsage::default(), Caveats::default());
+        for of_trace in rows.chunk_by(|one, other| one.0 == other.0) {
+            let mut spans = Vec::from_iter(of_trace.iter().filter_map(|&(_, row)| {
+                let (rows, at, steps) = place(row);
+                (!rows.completion(at).is_part()).then(|| Span {
+                    row,
                     id: rows.span_id[at],
                     parent: rows.parent_span_id[at],
                     start_unix_nanos: rows.start[at],
                     duration_nanos: rows.duration[at],
                     step: steps.at(at as u32).cloned(),
-                };
-                if !rows.completion(at).is_part() && left_out.binary_search(&span.row).is_err() {
-                    batch.push((rows.traces[rows.trace[at] as usize], span));
-                }
-            }
-        }
-        let (counted, mut usage) = (recent.add(batch), Self::default());
-        for (row, tally) in counted.calls {
-            let source = bases.partition_point(|base| *base <= row) - 1;
-            let (rows, at) = (&sources[source], (row - bases[source]) as usize);
-            if let Some(Step::Call(call)) = steps[source].at(at as u32) {
+                })
+            }));
+            let calls = Vec::from_iter((0..spans.len()).filter(|at| spans[*at].call().is_some()));
+            duplicates::resolve(&mut spans);
+            let (mut first_service, mut has_two_services, mut has_duplicate) = (None, false, false);
+            for span in calls.into_iter().map(|at| &spans[at]) {
+                let (rows, at, _) = place(span.row);
                 let service = service_of(rows.resources.get(rows.resource[at] as usize))?;
+                has_two_services |= *first_service.get_or_insert_with(|| service.clone()) != service;
+                let Some(call) = span.call() else {
+                    has_duplicate = true;
+                    continue;
+                };
                 let group = (service, Arc::clone(&call.model), rows.status[at].saturating_sub(1));
-                usage.add(group, [(interval_of(rows.start[at]), Usage(tally))]);
+                usage.add(group, [(interval_of(rows.start[at]), Usage(call.tally()))]);
             }
+            caveats.crosses_services |= has_two_services && has_duplicate;
         }
-        let caveats = Caveats {
-            has_former_counts: false,
-            crosses_services: counted.crosses_services,
-        };
-        Ok((usage.bounded(), caveats))
+        let usage = usage.bounded();
+        Ok(Self { usage, caveats })
     }
 
+    pub(super) fn add(&mut self, other: Self) {
+        self.caveats.add(other.caveats);
+        self.usage = self.usage.take().and_then(|usage| usage.plus(other.usage?));
+    }
+}
+
+/// The laid-out rows of the traces with a model call, numbered through all sources. Each follows its trace's index, by which they ascend.
+fn rows_of_calling_traces(steps: &[Steps], bases: &[u32], layout: &Layout) -> Vec<(u32, u32)> {
+    let mut trace_at = Vec::new();
+    for (steps, base) in steps.iter().zip(bases) {
+        let positions = steps.calls().map(|(row, _)| layout.position[(base + row) as usize]);
+        for position in positions.filter(|position| *position != NONE) {
+            trace_at.resize(layout.rows(), NONE);
+            if trace_at[position as usize] == NONE {
+                let trace = layout.traces.partition_point(|slot| slot.end <= position);
+                let slot = &layout.traces[trace];
+                trace_at[slot.start as usize..slot.end as usize].fill(trace as u32);
+            }
+        }
+    }
+    if trace_at.is_empty() {
+        return Vec::new();
+    }
+    let rows = layout.position.iter().zip(0..).filter_map(|(position, row)| {
+        let trace = trace_at.get(*position as usize).filter(|trace| **trace != NONE)?;
+        Some((*trace, row))
+    });
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_unstable();
+    rows
+}
+
+impl ModelUsage {
     pub fn add(&mut self, group: ModelGroup, cells: impl IntoIterator<Item = (u32, Usage)>) {
         let known = self.0.entry(group).or_default();
         for (interval, usage) in cells {
@@ -151,7 +199,7 @@ impl ModelUsage {
     }
 
     /// `None` if the sum has too many cells.
-    pub(super) fn plus(mut self, other: Self) -> Option<Self> {
+    fn plus(mut self, other: Self) -> Option<Self> {
         other.0.into_iter().for_each(|(group, cells)| self.add(group, cells));
         self.bounded()
     }

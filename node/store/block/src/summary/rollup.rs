@@ -15,8 +15,9 @@ use bytes::Bytes;
 use counts::{Breakdown, Counts, Plan, Rolled};
 use model::{BlockId, ByteReader, TenantId};
 
+use super::model_usage::ModelCalls;
 use super::stored_counts::SKIPPABLE_FRAME;
-use super::{CELLS_MAX, Detail, Grain, SpanSummaries, StoredCounts, StoredSummary, Summaries, Summary};
+use super::{CELLS_MAX, Detail, Grain, SpanSummaries, StoredCounts, StoredSummary, Summary};
 use crate::error::{Error, Result};
 use crate::range::{RangeReader, read_checked};
 use crate::trace_index::{ending_without_blocks, open_directory};
@@ -186,12 +187,9 @@ impl RollupWriter {
             fine: absent(),
             hours: self.spans.unwrap_or_else(absent),
             counts: Some(self.counts),
+            calls: ModelCalls::UNKNOWN,
         };
-        let mut file = Summaries {
-            usage: None,
-            ..Summaries::default()
-        }
-        .encode(summaries, &self.tenant)?;
+        let mut file = summaries.encode(&self.tenant)?;
         let offset = file.len() as u64;
         file.extend(ending_without_blocks(directory.encode(), &self.tenant, offset)?);
         Ok((file, offset))

@@ -29,8 +29,8 @@ use model::proto::{write_sized, write_varint};
 use model::weight::HEAVIEST;
 use model::{ByteReader, TenantId};
 
-use super::model_usage::{Caveats, ModelUsage};
-use super::{CELLS_MAX, Details, Grain, Group, Service, SpanSummaries, Summaries, Summary, Weight, stored_counts};
+use super::model_usage::{Caveats, ModelCalls, ModelUsage};
+use super::{CELLS_MAX, Details, Grain, Group, Service, SpanSummaries, Summary, Weight, stored_counts};
 use crate::decode::decompress_into;
 use crate::error::{Error, Result};
 use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
@@ -91,25 +91,19 @@ pub(super) struct Part {
 impl Summary {
     /// Encodes the summary, to be written directly before the index section of `tenant`.
     pub fn encode(self, tenant: &TenantId) -> Result<Vec<u8>> {
-        Summaries {
-            usage: None,
-            ..Summaries::default()
-        }
-        .encode(self.into(), tenant)
+        SpanSummaries::from(self).encode(tenant)
     }
 }
 
-impl Summaries {
-    /// [`Summary::encode`] for a section whose rows have the summaries `of_rows`.
-    pub(crate) fn encode(self, of_rows: SpanSummaries, tenant: &TenantId) -> Result<Vec<u8>> {
-        let SpanSummaries {
+impl SpanSummaries {
+    /// See [`Summary::encode`].
+    pub(crate) fn encode(self, tenant: &TenantId) -> Result<Vec<u8>> {
+        let Self {
             mut fine,
             mut hours,
             counts: tables,
-        } = match self.inherited {
-            Some(inherited) => inherited.thinned(&of_rows),
-            None => of_rows,
-        };
+            calls,
+        } = self;
         fine.shrink(CELLS_MAX);
         hours.shrink(CELLS_MAX);
         let [fine_sums, hour_sums] = [&mut fine, &mut hours].map(take_sums);
@@ -130,12 +124,12 @@ impl Summaries {
             durations
         });
         write_extension(&mut counts, fine_groups, &groups);
-        if let Some(usage) = &self.usage {
+        if let Some(usage) = &calls.usage {
             counts.push(USAGE_EXTENSION);
             usage.write(&mut counts);
-            if !usage.0.is_empty() || self.caveats != Caveats::default() {
+            if !usage.0.is_empty() || calls.caveats != Caveats::default() {
                 counts.push(CACHE_WRITES_EXTENSION);
-                usage.write_extension(self.caveats, &mut counts);
+                usage.write_extension(calls.caveats, &mut counts);
             }
         }
         write_deployments(&mut counts, &groups);
@@ -577,14 +571,15 @@ pub(crate) fn fuzz(data: &[u8]) {
     let _ = read_tail(&"fuzz".into(), data, data.len() as u64);
     let mut from = ByteReader::new(data);
     let counts = from.bytes().unwrap_or_default();
-    if let Some((_, (mut summary, usage, _))) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {
+    if let Some((_, (mut summary, usage, caveats))) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {
         summary.add(&summary.clone());
-        let usage = usage.and_then(|usage| usage.clone().plus(usage));
-        Summaries {
-            usage,
-            ..Summaries::default()
+        let mut calls = ModelCalls { usage, caveats };
+        calls.add(calls.clone());
+        SpanSummaries {
+            calls,
+            ..summary.into()
         }
-        .encode(summary.into(), &TenantId::single())
+        .encode(&TenantId::single())
         .expect("encoding to memory does not fail");
     }
 }

@@ -1,6 +1,9 @@
 //! Tests that a merge with a seam divides the traces, and leaves nothing of a trace in the block that does not get it.
 
-use block::{Block, MergeOptions, Separated, Separation, merge_separating};
+use std::sync::Arc;
+
+use block::summary::{Detail, Grain, StoredSummary};
+use block::{Block, MemoryReader, MergeOptions, RangeReader, Separated, Separation, merge_separating};
 use model::TraceId;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use proptest::prelude::*;
@@ -106,25 +109,32 @@ fn the_main_blocks_index_has_nothing_of_a_moved_trace() {
 }
 
 #[test]
-fn one_trace_stays_for_a_service_with_model_calls_and_old_traces_stay() {
-    let mut spans = sample_spans(100);
+fn old_traces_stay() {
+    let spans = sample_spans(100);
     let shared = [10, 20, 30].map(|at| trace_of(&spans[at])).to_vec();
     let [main, _] = separated(&spans, shared.clone(), spans[11].span.start_time_unix_nano);
     assert_eq!(main.traces, [shared[0]].into());
+}
 
-    let text = |key: &str| KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue {
-            value: Some(any_value::Value::StringValue("rare".to_owned())),
-        }),
-        ..KeyValue::default()
-    };
-    spans.iter_mut().for_each(|span| span.resource = 0);
-    for at in [20, 30] {
-        spans[at].span.attributes = vec![text("gen_ai.request.model")];
-        spans[at].resource = 2;
+#[test]
+fn a_model_call_counts_in_the_block_that_gets_its_trace() {
+    let mut spans = sample_spans(100);
+    for (at, model) in [(10, "stays"), (20, "moves")] {
+        spans[at].span.attributes = vec![KeyValue {
+            key: "gen_ai.request.model".to_owned(),
+            value: Some(AnyValue {
+                value: Some(any_value::Value::StringValue(model.to_owned())),
+            }),
+            ..KeyValue::default()
+        }];
     }
-    let [main, seam] = separated(&spans, shared.clone(), 0);
-    assert_eq!((main.traces.len(), seam.traces.len()), (1, 2));
-    assert!(seam.traces.contains(&shared[0]));
+    let models = separated(&spans, vec![trace_of(&spans[20])], 0).map(|result| {
+        let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(result.sink.into()));
+        let (object, end) = ("block".into(), result.summary.sections[0].index.start);
+        let stored = StoredSummary::read(&reader, &object, end, Grain::FiveMinutes, Detail::Counts);
+        let stored = wait(stored).unwrap().unwrap();
+        let (_, usage, _) = stored.decode_with_caveats(&tenant("t")).unwrap();
+        Vec::from_iter(usage.unwrap().0.into_keys().map(|(_, model, _)| model.to_string()))
+    });
+    assert_eq!(models, [["stays"], ["moves"]]);
 }

@@ -326,8 +326,8 @@ impl Merger {
             };
             let written = match rewrite {
                 Some(Rewrite::Thin { keeps }) => alone(block::rewrite(&inputs[0], &*keeps, create()?).await?),
-                Some(Rewrite::Erase { keeps, forgets }) if !is_thinned => {
-                    alone(block::rewrite_recounting(&inputs[0], &*keeps, &*forgets, create()?).await?)
+                Some(Rewrite::Erase { keeps, .. }) if !is_thinned => {
+                    alone(block::rewrite_recounting(&inputs[0], &*keeps, create()?).await?)
                 }
                 Some(Rewrite::Erase { keeps, forgets }) => {
                     alone(block::rewrite_forgetting(&inputs[0], &*keeps, &*forgets, create()?).await?)

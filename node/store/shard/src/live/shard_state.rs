@@ -42,7 +42,6 @@ use crate::live::dedup::{Dedup, Seen};
 use crate::live::entry_streams::EntryStreams;
 use crate::live::head::{DeferredAppend, Head, HeadChunk, Tail};
 use crate::live::span_counter::{SpanCounter, Uncounted};
-use crate::live::spool;
 
 /// The limits and services that a node gives its shards.
 #[derive(Clone)]
@@ -136,7 +135,7 @@ pub struct Shard {
     head: Head,
     state: Mutex<State>,
     /// One build at a time: building twice at once would hold twice the memory.
-    building: Mutex<spool::CountedCalls>,
+    building: Mutex<()>,
     /// The live bytes at which [`Shard::spill_if_full`] builds a block; above the maximum after a failed attempt.
     spill_at_bytes: AtomicUsize,
 }

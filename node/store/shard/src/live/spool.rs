@@ -6,7 +6,6 @@
 //! The spool is a cache of the log and not a store: files are not synced, the directory is emptied at every start, and the
 //! log keeps a range until the catalog names the uploaded block.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
@@ -20,8 +19,7 @@ use bytes::Bytes;
 use catalog::{BlockExtent, LogRange, ObjectId};
 use counts::TenantRules;
 use futures::future::BoxFuture;
-use model::llm::recent::RecentCalls;
-use model::{BlockId, LogIndex, SpanTable, TenantId, TimeCoverage, TraceId};
+use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
 
 use crate::disk::permissions;
@@ -169,32 +167,15 @@ pub fn clear(dir: &Path) -> io::Result<()> {
     permissions::folder(dir)
 }
 
-/// The spans that [`CountedCalls`] remembers of all tenants, about 2 MB.
-const RECENT_SPANS_MAX: usize = 16 << 10;
-
-/// The model calls that the summaries of a shard's latest blocks have counted, so that a cut between two spans of one call does
-/// not count it twice.
-#[derive(Debug, Default)]
-pub struct CountedCalls {
-    /// The end of the last cut.
-    to: LogIndex,
-    by_tenant: BTreeMap<TenantId, RecentCalls>,
-}
-
 /// Builds the block of a cut that holds spans. CPU-bound, about 2 µs per span; blocks the thread.
 pub fn build(
     dir: &Path,
     group: catalog::GroupKey,
     cut: &Cut,
     object: BlockId,
-    counted: &mut CountedCalls,
     rules: &TenantRules,
 ) -> Result<SpooledBlock> {
     let (from, to) = (cut.from, cut.to);
-    // After a failed build or a replay, these rows were counted for a block that does not exist.
-    if from < std::mem::replace(&mut counted.to, to) {
-        counted.by_tenant.clear();
-    }
     let (file, sink) = ScratchFile::create(dir.join(format!("{group}-{from}-{to}-{object}.parquet")))?;
     let mut stats = BlockStats::default();
     for chunk in cut.tenants.iter().flat_map(|(_, chunks)| chunks) {
@@ -205,15 +186,9 @@ pub fn build(
     for (tenant, chunks) in &cut.tenants {
         let guards: Vec<_> = chunks.iter().map(|chunk| chunk.table()).collect();
         let tables: Vec<_> = guards.iter().map(|guard| &**guard).collect();
-        writer.section_after(tenant, &tables, counted.by_tenant.entry(tenant.clone()).or_default())?;
+        writer.section(tenant, &tables)?;
         traces.push(SectionTraces::of(tenant, &tables));
     }
-    counted.by_tenant.retain(|_, recent| !recent.is_empty());
-    let share = RECENT_SPANS_MAX / counted.by_tenant.len().max(1);
-    counted
-        .by_tenant
-        .values_mut()
-        .for_each(|recent| recent.shrink_to(share));
     let (sink, summary) = writer.finish()?;
     Ok(SpooledBlock {
         range: LogRange { group, from, to },

@@ -54,7 +54,7 @@ impl Shard {
     ///
     /// Errors leave the spans live; the same cut is built again by the next call.
     pub fn build_cut(&self) -> Result<CutOutcome> {
-        let mut counted_calls = self.building.lock();
+        let _building = self.building.lock();
         // The cut does this too, but while it blocks appends.
         self.head.catch_up(None);
         let (cut, tail_before) = {
@@ -82,7 +82,6 @@ impl Shard {
             self.group,
             &cut,
             (self.options.new_block_id)(),
-            &mut counted_calls,
             &self.options.rules,
         ) {
             Ok(block) => {
