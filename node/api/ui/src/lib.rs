@@ -35,6 +35,7 @@ files![
     "agents/duplicates.js",
     "agents/messages.js",
     "agents/model_calls.js",
+    "agents/running_totals.js",
     "agents/steps.js",
     "compare/compare.js",
     "compare/span_pairs.js",

@@ -5,6 +5,7 @@ import { answer } from './traces.js';
 import { countedCalls } from '../page/agents/duplicates.js';
 import { messagesOf } from '../page/agents/messages.js';
 import { costText, modelOf, totalUsage, usageOf } from '../page/agents/model_calls.js';
+import { ownTokens } from '../page/agents/running_totals.js';
 import { stepReader } from '../page/agents/steps.js';
 import { toTrace } from '../page/trace/spans.js';
 import { ALIKE, toRows } from '../page/trace/tree.js';
@@ -34,6 +35,7 @@ const assistant = (content) => ({ role: 'assistant', content });
 const ASKED = { role: 'assistant', tool_calls: [{ id: 'c', function: { name: 'find', arguments: '{"n":1}' } }] };
 const FOUND = { role: 'tool', tool_call_id: 'c', content: 'found' };
 const TOOL = { 'gen_ai.tool.name': 'find' };
+const LOOP = { 'gen_ai.operation.name': 'framework', 'spring.ai.advisor.name': 'call' };
 
 test('a span that repeats the model of its children is no model call', () => {
   for (const [values, model] of [
@@ -151,10 +153,14 @@ test('the page counts the same calls as the node', () => {
     const { spans } = toTrace(answer(all.map(([id, parent, start, end]) => `${id} ${parent} app ${id} ${start}-${end}`).join('\n')));
     all.forEach((words, at) => {
       const values = words.slice(4, 9).flatMap((word, nth) => (word === '-' ? [] : [[`gen_ai.${keys[nth]}`, word]]));
-      spans[at].sent.attributes = pairs(words[4] === 'tool' ? TOOL : Object.fromEntries(values));
+      const [model, provider] = words[4]?.split('/').toReversed() ?? [];
+      if (provider) values.push(['gen_ai.request.model', model], ['gen_ai.system', provider]);
+      spans[at].sent.attributes = pairs({ tool: TOOL, loop: LOOP }[model] ?? Object.fromEntries(values));
     });
-    const counted = [...countedCalls(toRows(spans)).keys()].map((row) => row.span.name);
-    const expected = all.filter((words) => words.length === 9).map(([id]) => id);
+    const counted = [...countedCalls(toRows(spans)).keys()].map((row) => [row.span.name, ...ownTokens(row).slice(0, 2)]);
+    const calls = all.filter((words) => words.length >= 9 && words[9] !== 'duplicate');
+    const tokens = (words) => (words[9] === 'own' ? words.slice(10) : words.slice(5, 7)).map((count) => Number(count) || 0);
+    const expected = calls.map((words) => [words[0], ...tokens(words)]);
     assert.deepEqual(counted, expected, title.join(' '));
   }
 });

@@ -204,6 +204,8 @@ mod tests {
             ("LLM_PROVIDER", llm::Field::Provider.keys()),
             ("LLM_RESPONSE_ID", llm::Field::ResponseId.keys()),
             ("LLM_TOOL", llm::Field::Tool.keys()),
+            ("LLM_ADVISOR", llm::Field::Advisor.keys()),
+            ("LLM_RUNNING_TOTAL_PROVIDERS", &llm::RUNNING_TOTAL_PROVIDERS),
             ("LLM_CONVERSATION", llm::Field::Conversation.keys()),
             ("LLM_USER", llm::Field::User.keys()),
             ("LLM_OTHER_STEPS", &llm::OTHER_STEPS),

@@ -17,6 +17,8 @@ pub enum Field {
     Provider,
     /// The provider's id of its answer.
     ResponseId,
+    /// The name of a Spring AI advisor, see [`TOOL_LOOP_ADVISOR`].
+    Advisor,
     /// Tokens of the prompt, usually with those that were read from or written to the provider's cache.
     InputTokens,
     OutputTokens,
@@ -52,6 +54,22 @@ pub fn input_without_cache() -> impl Iterator<Item = (&'static str, &'static str
 
 /// The only provider attribute whose value also names an API, after a dot: `openai.chat`.
 pub const VERCEL_PROVIDER: &str = "ai.model.provider";
+
+/// The advisor whose span is one `ChatModel.call()` of Spring AI. Before version 2.0, that method runs the whole loop of tool calls.
+pub const TOOL_LOOP_ADVISOR: &str = "call";
+/// The providers for which each call of that loop reports the tokens of the earlier ones too. MiniMax and ZhiPu AI report their own.
+pub const RUNNING_TOTAL_PROVIDERS: [&str; 10] = [
+    "anthropic",
+    "azure-openai",
+    "bedrock_converse",
+    "deepseek",
+    "google_genai",
+    "mistral_ai",
+    "ollama",
+    "openai",
+    "openai_sdk",
+    "vertex_ai",
+];
 
 /// Words in the kinds of steps that call no model themselves, though they may repeat the tokens of those below them.
 pub const OTHER_STEPS: [&str; 14] = [

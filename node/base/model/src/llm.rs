@@ -7,6 +7,7 @@
 
 pub mod duplicates;
 pub mod recent;
+mod running_totals;
 pub mod ties;
 
 use std::collections::BTreeMap;
@@ -25,18 +26,19 @@ pub const UNKNOWN_MODEL: &str = "unknown";
 /// Longer names of models, providers and tools are cut.
 const NAME_BYTES_MAX: usize = 256;
 /// The fields by slot: the texts, then the counts.
-const FIELDS: [Field; 9] = [
+const FIELDS: [Field; 10] = [
     Field::Kind,
     Field::Model,
     Field::Tool,
     Field::Provider,
     Field::ResponseId,
+    Field::Advisor,
     Field::InputTokens,
     Field::OutputTokens,
     Field::CachedTokens,
     Field::CacheWriteTokens,
 ];
-const TEXTS: usize = 5;
+const TEXTS: usize = 6;
 /// The positions of [`Call::count`] after those of [`Tokens`]: input that was not read from the cache, and its part that was written to it.
 pub const UNCACHED: usize = 3;
 pub const CACHE_WRITE: usize = 4;
@@ -63,6 +65,8 @@ pub enum Step {
     Call(Call),
     /// The execution of the tool with this name.
     Tool(Arc<str>),
+    /// A loop of tool calls, whose children may report running totals of their tokens.
+    Loop,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,7 +135,7 @@ impl Steps {
     pub fn calls(&self) -> impl Iterator<Item = (u32, &Call)> {
         self.iter().filter_map(|(row, step)| match step {
             Step::Call(call) => Some((row, call)),
-            Step::Tool(_) => None,
+            Step::Tool(_) | Step::Loop => None,
         })
     }
 
@@ -221,7 +225,7 @@ impl<'a> Resolver<'a> {
         };
         let mut steps = Vec::new();
         for (row, Candidates { texts, counts, marks }) in self.0 {
-            let [kind, model, tool, _, response] = texts.map(|text| text.map(|(_, text)| text));
+            let [kind, model, tool, _, response, advisor] = texts.map(|text| text.map(|(_, text)| text));
             let kind = kind.map(|kind| *kinds.entry(kind).or_insert_with(|| Kind::new(kind)));
             let step = match (kind.unwrap_or_default(), model, tool) {
                 (Kind::ModelCall, ..) | (Kind::Unknown, Some(_), _) => {
@@ -237,6 +241,7 @@ impl<'a> Resolver<'a> {
                     })
                 }
                 (.., Some(tool)) => Step::Tool(name(tool)),
+                (Kind::Other, ..) if advisor == Some(llm::TOOL_LOOP_ADVISOR.as_bytes()) => Step::Loop,
                 _ => continue,
             };
             steps.push((row, step));
@@ -359,6 +364,7 @@ mod tests {
                 )
             }
             Some(Step::Tool(name)) => format!("tool {name}"),
+            Some(Step::Loop) => "loop".to_owned(),
             None => String::new(),
         }
     }
@@ -381,6 +387,8 @@ mod tests {
             gen_ai.request.model=m gen_ai.provider.name=anthropic gen_ai.usage.input_tokens=90 gen_ai.usage.cache_write.input_tokens=8 > m anthropic [90, 0, 0] 8
             gen_ai.request.model=m gen_ai.provider.name=anthropic gen_ai.sdk.version=1 gen_ai.usage.input_tokens=90 gen_ai.usage.cache_read.input_tokens=8 > m anthropic [90, 0, 8]
             gen_ai.request.model=m gen_ai.provider.name=openai gen_ai.sdk.version=1 gen_ai.usage.input_tokens=90 gen_ai.usage.cache_read.input_tokens=8 > m openai [82, 0, 8]
+            gen_ai.operation.name=framework gen_ai.system=spring_ai spring.ai.advisor.name=call > loop
+            gen_ai.operation.name=framework gen_ai.system=spring_ai spring.ai.advisor.name=MessageChatMemoryAdvisor >
             ai.operationId=ai.toolCall ai.toolCall.name=refund > tool refund";
         for (attributes, expected) in cases.lines().filter_map(|line| line.split_once('>')) {
             assert_eq!(resolved(attributes), expected.trim(), "{attributes}");

@@ -64,7 +64,7 @@ impl Deduplicator {
             duration_nanos: table.duration_nanos()[row as usize],
             step: steps
                 .at(row)
-                .filter(|step| matches!(step, Step::Tool(_)) || is_accepted(row))
+                .filter(|step| !matches!(step, Step::Call(_)) || is_accepted(row))
                 .cloned(),
         };
         let rows =

@@ -15,7 +15,8 @@ import { between, href } from '../core/url_state.js';
 import { ALIKE, extentOf } from '../trace/tree.js';
 import { openReader } from '../trace/value_reader.js';
 import { LLM_CONVERSATION } from './conventions.js';
-import { costText, inherited, tokensText, totalUsage, usageOf } from './model_calls.js';
+import { costText, inherited, tokensText, totalUsage } from './model_calls.js';
+import { ownUsage } from './running_totals.js';
 import { stepReader } from './steps.js';
 
 /** Characters shown of what user and model say, and of other messages. The reader shows the rest. */
@@ -113,7 +114,7 @@ export function stepView({ row, model, tool, depth, input, output, below }, link
       'div.facts',
       link(row, el('b', model || tool)),
       el('span', span.soFar === undefined ? duration(span.duration) : runningText(span.soFar)),
-      model && el('span.soft', usageText(usageOf(span, settings.prices))),
+      model && el('span.soft', usageText(ownUsage(row, settings.prices))),
       span.isFailed && el('span.error', `! ${span.sent.status?.message?.slice(0, OTHER_CHARS_MAX) || 'Failed'}`),
     ),
   );

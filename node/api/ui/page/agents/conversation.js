@@ -18,7 +18,8 @@ import { toRows } from '../trace/tree.js';
 import { rowId } from '../trace/view_state.js';
 import { droppedNotice, noContentNotice, stepView, unpricedNotice, usageText } from './chat.js';
 import { LLM_CONVERSATION, LLM_USER } from './conventions.js';
-import { inherited, MODEL_CALLS, totalUsage, usageOf } from './model_calls.js';
+import { inherited, MODEL_CALLS, totalUsage } from './model_calls.js';
+import { ownUsage } from './running_totals.js';
 import { stepReader } from './steps.js';
 
 const TRACES_MAX = 100;
@@ -57,7 +58,7 @@ export function open(root, state, context) {
       const conversations = inherited(rows, LLM_CONVERSATION);
       const steps = stepsOf(rows.filter((row) => [id, ''].includes(conversations.get(row) ?? '')));
       const calls = steps.flatMap(({ model, row }) => (model ? row : []));
-      usage = totalUsage([usage, ...calls.map(({ span }) => usageOf(span, settings.prices))]);
+      usage = totalUsage([usage, ...calls.map((row) => ownUsage(row, settings.prices))]);
       user ||= inherited(rows, LLM_USER).get(calls[0]) ?? '';
       /** @param {Row} row @param {Child} label */
       const link = (row, label) => el('a', { href: href({ trace, span: rowId(row) }) }, label);

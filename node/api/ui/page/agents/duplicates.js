@@ -3,7 +3,8 @@
 /** @import { Row } from '../trace/tree.js' */
 import { SPAN } from '../trace/tree.js';
 import { LLM_RESPONSE_ID, LLM_TOOL } from './conventions.js';
-import { firstOf, isStep, modelOf, tokensOf } from './model_calls.js';
+import { firstOf, isStep, modelOf } from './model_calls.js';
+import { ownTokens } from './running_totals.js';
 
 /**
  * @typedef {object} Call
@@ -38,7 +39,7 @@ export function countedCalls(rows) {
 
 /** @param {Row} row @returns {Call} */
 function callOf(row) {
-  const [tokens, response] = [tokensOf(row.span), firstOf(row.span, LLM_RESPONSE_ID)];
+  const [tokens, response] = [ownTokens(row), firstOf(row.span, LLM_RESPONSE_ID)];
   return { row, model: modelOf(row.span), response, totals: tokens.slice(0, 2), detail: tokens.filter(Boolean).length, nested: [] };
 }
 

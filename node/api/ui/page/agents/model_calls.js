@@ -72,9 +72,9 @@ export function tokensOf(call) {
   return [isLeftOut ? input + cached + written : input, output, cached, written];
 }
 
-/** @param {Span} call @param {Price[]} prices @returns {Usage} */
-export function usageOf(call, prices) {
-  const [input, output, cached, written] = tokensOf(call);
+/** @param {Span} call @param {Price[]} prices @param {number[]} [tokens] @returns {Usage} */
+export function usageOf(call, prices, tokens = tokensOf(call)) {
+  const [input, output, cached, written] = tokens;
   const model = modelOf(call);
   const price = priceOf(model, prices);
   if (price?.input === undefined) return { input, output, cached, written, cost: 0, unpriced: input + output > 0 ? [model] : [] };

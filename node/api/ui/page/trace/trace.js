@@ -6,7 +6,7 @@
 /** @import { View } from './view_state.js' */
 import { droppedNotice, runFacts } from '../agents/chat.js';
 import { countedCalls } from '../agents/duplicates.js';
-import { usageOf } from '../agents/model_calls.js';
+import { ownUsage } from '../agents/running_totals.js';
 import { go, href, read } from '../core/url_state.js';
 import { ApiError, fetchJson, fetchTrace, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
@@ -206,7 +206,7 @@ function toView(trace) {
     showsPath: true,
     usual: new Map(),
     unusual: new Map(),
-    calls: new Map([...countedCalls(rows).keys()].map((row) => [row, usageOf(row.span, settings.prices)])),
+    calls: new Map([...countedCalls(rows).keys()].map((row) => [row, ownUsage(row, settings.prices)])),
     failed: spans.filter(({ span }) => span.isFailed),
     found: [],
     matched: [],

@@ -135,10 +135,14 @@ pub const DIALECTS: &[Dialect] = &[
     },
     Dialect {
         name: "Spring AI",
-        fields: &[(Tool, "spring.ai.tool.definition.name"), (Conversation, "spring.ai.chat.client.conversation.id")],
+        fields: &[
+            (Tool, "spring.ai.tool.definition.name"),
+            (Advisor, "spring.ai.advisor.name"),
+            (Conversation, "spring.ai.chat.client.conversation.id"),
+        ],
         namespaces: "spring.ai.",
         messages: "spring.ai.tool.call.arguments spring.ai.tool.call.result db.vector.query.content db.vector.query.response.documents",
-        metadata: "spring.ai.kind spring.ai.advisor.name spring.ai.advisor.order spring.ai.chat.client.advisors
+        metadata: "spring.ai.kind spring.ai.advisor.order spring.ai.chat.client.advisors
             spring.ai.chat.client.stream spring.ai.*.tool.names spring.ai.tool.definition.*",
         ..NONE
     },

@@ -10,12 +10,14 @@
 //! 3. a nested call that agrees with one around it that remains;
 //! 4. of the remaining calls with one response id that overlap or have equal tokens, all but the best.
 //!
+//! Running totals are first turned into each call's own tokens (`running_totals`).
+//!
 //! Invariants: the result does not depend on the order of the spans, and at least one call of a trace remains.
 //! The web UI has a copy in `agents/duplicates.js`; both are tested on `testdata/duplicate_calls.txt`.
 
 use std::cmp::Reverse;
 
-use super::{Call, Step, UNKNOWN_MODEL};
+use super::{Call, Step, UNKNOWN_MODEL, running_totals};
 
 /// The ancestors among which a call looks for others. A gateway puts about four between two calls.
 pub(super) const ANCESTORS_MAX: usize = 8;
@@ -47,8 +49,9 @@ impl Span {
     }
 }
 
-/// Leaves the spans of one trace with the steps that count: a duplicate has none.
+/// Leaves the spans of one trace with the steps that count: a duplicate has none, and a call has only its own tokens.
 pub fn resolve(spans: &mut [Span]) {
+    running_totals::subtract(spans);
     for (is_duplicate, span) in find(spans).into_iter().zip(spans) {
         span.step.take_if(|_| is_duplicate);
     }
@@ -178,17 +181,21 @@ fn is_sum(outer: &Call, nested: &[Placed<'_>]) -> bool {
 pub(super) mod tests {
     use super::*;
 
-    /// Each case's title and spans, with whether they are duplicates.
-    pub(in crate::llm) fn cases() -> impl Iterator<Item = (&'static str, Vec<(Span, bool)>)> {
+    /// A span, and the step with which it counts.
+    pub(in crate::llm) type Expected = (Span, Option<Step>);
+
+    /// Each case's title and spans.
+    pub(in crate::llm) fn cases() -> impl Iterator<Item = (&'static str, Vec<Expected>)> {
         let span = |line: &str| {
             let words = Vec::from_iter(line.split_whitespace());
             let number = |at: usize| words.get(at)?.parse::<u32>().ok();
             let [id, parent, start, end] = [0, 1, 2, 3].map(|at| u64::from(number(at).unwrap_or(0)));
             let step = words.get(4).map(|name| match *name {
                 "tool" => Step::Tool("tool".into()),
+                "loop" => Step::Loop,
                 model => Step::Call(Call {
-                    model: model.into(),
-                    provider: None,
+                    model: model.rsplit('/').next().unwrap().into(),
+                    provider: model.split_once('/').map(|(provider, _)| provider.into()),
                     tokens: [5, 6, 7].map(number),
                     cache_write: None,
                     response: number(8).map(u64::from),
@@ -202,7 +209,11 @@ pub(super) mod tests {
                 duration_nanos: (end - start).cast_signed(),
                 step,
             };
-            (span, line.ends_with("duplicate"))
+            let mut counted = span.step.clone().filter(|_| !line.ends_with("duplicate"));
+            if let Some(Step::Call(call)) = counted.as_mut().filter(|_| line.contains(" own ")) {
+                call.tokens = [10, 11, 7].map(number);
+            }
+            (span, counted)
         };
         let cases = include_str!("../../testdata/duplicate_calls.txt").split("\n\n").skip(1);
         cases.map(move |case| (case.lines().next().unwrap(), case.lines().skip(1).map(span).collect()))
@@ -213,8 +224,13 @@ pub(super) mod tests {
         for (title, mut case) in cases() {
             for _ in 0..case.len() {
                 case.rotate_left(1);
-                let (spans, expected): (Vec<_>, Vec<_>) = case.iter().cloned().unzip();
-                assert_eq!(find(&spans), expected, "{title}");
+                let (mut spans, expected): (Vec<_>, Vec<_>) = case.iter().cloned().unzip();
+                resolve(&mut spans);
+                assert_eq!(
+                    Vec::from_iter(spans.into_iter().map(|span| span.step)),
+                    expected,
+                    "{title}"
+                );
             }
         }
     }

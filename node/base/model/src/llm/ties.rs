@@ -13,7 +13,7 @@ use super::duplicates::{ANCESTORS_MAX, Span};
 pub struct Tie {
     /// The id of a span or of an absent parent, or the hash of a response's id.
     pub id: u64,
-    /// Whether it is that of a call, of a span in which a nested call may lie, or of a response.
+    /// Whether it is that of a call, of a span in which a nested call may lie, of a loop, or of a response.
     pub binds: bool,
 }
 
@@ -24,7 +24,7 @@ pub fn of_piece(spans: &[Span]) -> Vec<Tie> {
     for span in spans {
         let line = std::iter::successors(Some(span), |span| by_id.get(&span.parent).copied());
         let nearest_step = line.take(ANCESTORS_MAX).find_map(|span| span.step.as_ref());
-        let binds = matches!(nearest_step, Some(Step::Call(_)));
+        let binds = matches!(nearest_step, Some(Step::Call(_))) || span.step == Some(Step::Loop);
         let of_spans = [(span.id, binds), (span.parent, false)].map(|(id, binds)| (u64::from_be_bytes(id), binds));
         let of_response = span.call().and_then(|call| call.response).map(|id| (id, true));
         let all = of_spans.into_iter().chain(of_response).filter(|(id, _)| *id != 0);

@@ -202,3 +202,32 @@ async fn a_thinned_block_keeps_its_counts_when_one_of_its_spans_is_sent_again() 
     let removed = r#"{ llm:model = "a" } | sum_over_time(llm:inputTokens)"#;
     assert_eq!(answer(&mut cluster, removed).await.0, "sum_over_time 80");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_totals_count_once_wherever_their_loop_is_cut() {
+    let child = |id: u8, attribute: (&str, &str)| {
+        let mut span = plain(id, 0, 0);
+        span.start_time_unix_nano += u64::from(id) * SECOND;
+        span.attributes.push(text(attribute.0, attribute.1.to_owned()));
+        span
+    };
+    let [first, second] = [(1, 80, "10"), (3, 200, "25")].map(|(id, input, output)| {
+        let mut span = call(child(id, ("gen_ai.system", "openai")), "m", Some(input));
+        span.attributes
+            .push(text("gen_ai.usage.output_tokens", output.to_owned()));
+        span
+    });
+    let mut advisor = child(0, ("spring.ai.advisor.name", "call"));
+    advisor
+        .attributes
+        .push(text("gen_ai.operation.name", "framework".to_owned()));
+    let spans = [
+        first,
+        child(2, ("spring.ai.tool.definition.name", "find")),
+        second,
+        advisor,
+    ];
+    for cut in 1..spans.len() {
+        assert_at_every_stage(&[&spans[..cut], &spans[cut..]], TOKENS, "service-0 m 200").await;
+    }
+}
