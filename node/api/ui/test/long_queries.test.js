@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
+import { runInNewContext } from 'node:vm';
 
 import { assertLinear } from './work.js';
 
@@ -19,15 +20,20 @@ test('chips, symptoms and columns of a query with many conditions', () =>
     };
   }));
 
-// The steps of a regular expression cannot be counted. A quadratic one takes 10^10 of them for one of these texts.
+/** Fails a call that hangs, which the test runner cannot interrupt. @param {() => void} call */
+const endIfHung = (call) => runInNewContext('call()', { call }, { timeout: 60_000 });
+
+// The steps of a regular expression cannot be counted. A quadratic one takes 10^11 of them for one of these texts.
 test('long texts are read in one pass', () => {
   for (const filler of ['a', ' ', '\\"', "='", '=a(', '/* ', `root=1-${'0'.repeat(8)}-${'0'.repeat(24)};`]) {
-    const text = filler.repeat(3e5 / filler.length);
+    const text = filler.repeat(6e5 / filler.length);
     for (const typed of [`${text}!`, `a=1 ${text}!`]) {
-      assert.equal(idIn(typed), undefined);
-      const query = withFilter(queryOf(typed), '.b');
-      soughtText(query);
-      assert.ok(placeAt(query, query.length).to === query.length);
+      endIfHung(() => {
+        assert.equal(idIn(typed), undefined);
+        const query = withFilter(queryOf(typed), '.b');
+        soughtText(query);
+        assert.ok(placeAt(query, query.length).to === query.length);
+      });
     }
   }
 });

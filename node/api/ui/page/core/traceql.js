@@ -29,7 +29,8 @@ const LOGGED_IDS = [
  */
 export function idIn(text) {
   if (/^\s*"[^"]{0,15}"\s*$/.test(text)) return undefined;
-  const plain = text.replace(/["'\x60]/g, '').trim().replace(/\s*([:=;])\s+/g, '$1').toLowerCase();
+  // Other spaces match too, so that a run of them is not tried again from each one.
+  const plain = text.replace(/["'\x60]/g, '').trim().replace(/\s*([:=;])\s+|(\s+)/g, '$1$2').toLowerCase();
   const parent = /(?:^|[^\da-f])[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-[\da-f]{2}(?:$|[^\da-f])/.exec(plain);
   if (parent?.[1] && parent[2]) return { trace: parent[1], span: parent[2] };
   if (/^\{?[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}\}?$/.test(plain)) return { trace: plain.replace(/[{}-]/g, ''), uuid: '' };
