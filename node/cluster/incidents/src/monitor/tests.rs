@@ -326,7 +326,7 @@ async fn a_scrape_says_whether_a_receiver_is_told_of_the_root_cause() {
         (json!({"tenants": ["other"]}), true, [false; 3]),
         (json!({"environments": ["staging"]}), true, [false; 3]),
         (json!({"namespaces": ["other"]}), true, [false; 3]),
-        // It is told of an affected service only.
+        // The receiver is told only of an affected service.
         (json!({"services": ["web"]}), true, [false; 3]),
     ] {
         let mut receiver = json!({"name": "oncall", "url_file": webhook.url_file()});

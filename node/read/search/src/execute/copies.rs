@@ -222,7 +222,7 @@ impl<'a> CopyFinder<'a> {
         pairs
     }
 
-    /// Those of `pairs` in which something is found, with its traces. `is_narrow` matters only to a seeded bug.
+    /// The pairs that have the sought pieces, each with their traces. `is_narrow` matters only to a seeded bug.
     ///
     /// Errors: budget errors. Unreadable data is reported in `stats`.
     pub(crate) async fn of_pairs(

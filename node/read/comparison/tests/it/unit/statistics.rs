@@ -22,7 +22,7 @@ fn known_p_values() {
 /// The weights with which a sampler keeps a hit and another request of each of two endpoints.
 type Sampler = [[u64; 2]; 2];
 
-/// What a sampler stores of 4,000 requests, of which this many in a thousand are hits.
+/// The count that a sampler stores of 4,000 requests, of which `per_mille` in a thousand are hits.
 fn stored(sampler: Sampler, per_mille: u64, state: &mut u64) -> Count {
     let mut below = |end: u64| {
         *state = state

@@ -137,7 +137,7 @@ impl<'a> ScannedBlocks<'a> {
     fn near_tails(&self) -> Vec<Arc<BlockRecord>> {
         let live = live_times(self.snapshot);
         let near = Vec::from_iter(self.snapshot.blocks().filter(|record| record.is_joined_with(&live)));
-        // Those of all shards count, because the claims of all leaders have to fit.
+        // The blocks of all shards count, because the claims of all leaders have to fit.
         let fits = near.iter().map(|record| record.spans).sum::<u64>() <= self.spare_spans();
         let is_taken =
             |record: &&Arc<BlockRecord>| fits && !record.extent.is_thinned && self.snapshot.overlaps_ranges(record);
