@@ -251,7 +251,7 @@ impl<'a> Durations<'a> {
         let min_nanos = take_number(&mut rest)?;
         let max_nanos = min_nanos.checked_add(take_number(&mut rest)?)?;
         let highest = usize::try_from(take_number(&mut rest)?).ok()?;
-        (highest < BUCKETS).then_some(Self {
+        (highest < BUCKETS).then(|| Self {
             min_nanos,
             max_nanos,
             above: highest + 1,
