@@ -2,7 +2,7 @@ apiVersion: v2
 name: vivace
 description: The operator of Vivace, a distributed tracing store, with its CRDs
 type: application
-version: 0.6.0
-appVersion: "0.6.0"
+version: 0.7.0
+appVersion: "0.7.0"
 kubeVersion: ">=1.31.0-0"
 keywords: [tracing, opentelemetry, tempo, grafana]

@@ -15,7 +15,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -34,7 +34,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 ---
@@ -47,7 +47,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     grafana_dashboard: "1"
@@ -426,7 +426,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
   name: tracingclusters.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -6485,7 +6485,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
   name: tracingtenants.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -7891,7 +7891,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -7921,7 +7921,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -8008,7 +8008,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -8026,7 +8026,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -8043,7 +8043,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -8061,7 +8061,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator-read}
@@ -8075,7 +8075,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator}
@@ -8091,7 +8091,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -8112,7 +8112,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vivace-operator-leader}
@@ -8127,7 +8127,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -8141,7 +8141,7 @@ spec:
       labels:
         app.kubernetes.io/name: vivace-operator
         app.kubernetes.io/instance: vivace-operator
-        app.kubernetes.io/version: "0.6.0"
+        app.kubernetes.io/version: "0.7.0"
         app.kubernetes.io/part-of: tracing
         app.kubernetes.io/managed-by: Helm
     spec:
@@ -8152,7 +8152,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: vivace-operator:0.6.0
+          image: vivace-operator:0.7.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
@@ -8208,7 +8208,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -8233,7 +8233,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
