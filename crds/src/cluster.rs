@@ -125,7 +125,7 @@ pub enum DeletionPolicy {
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = rules([cluster_rules(), crate::omissions::of_cluster()].concat())))]
 pub struct TracingClusterSpec {
-    /// Version of the nodes. At least 0.5.0. Default: the operator's own version. Change: rolling restart, one node at a
+    /// Version of the nodes. At least 0.6.0. Default: the operator's own version. Change: rolling restart, one node at a
     /// time; at most one minor version up, and down only until the new version's formats are finalised.
     #[serde(default)]
     #[schemars(length(max = 64), regex(pattern = "^[0-9]+[.][0-9]+[.][0-9]+(-[0-9A-Za-z.-]+)?$"))]

@@ -231,8 +231,9 @@ pub struct Cluster {
     pub missing_authorities: Vec<ConfigMapKey>,
     /// A standalone node, without peers or an admin port.
     pub is_single: bool,
-    /// Whether [`crate::version::has_safe_defaults`] holds for the running nodes and for the desired ones.
-    pub has_safe_defaults: bool,
+    /// Whether [`crate::version::runs_0_7`] holds for the running nodes and for the desired ones. All nodes read one settings
+    /// file, and nodes of 0.6 refuse a key that they do not know.
+    pub runs_0_7: bool,
     /// Whether raw node settings were merged in.
     pub is_overridden: bool,
     /// Hash of the Secret with the store's credentials.

@@ -47,7 +47,6 @@ use crate::observe::{self, ObserveError, observe};
 use crate::orphans;
 use crate::ownership::{self, NameConflict};
 use crate::parsed::Parsed;
-use crate::plan::access::Delay;
 use crate::plan::{Plan, PlannedAction, plan};
 use crate::refusal;
 use crate::status::status_writer::{record_outcome, write_refusal, write_status, write_tenant_statuses};
@@ -302,7 +301,7 @@ fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
     let access = applied.access();
     let is_new = |secret_id: &String| !plan.access.tokens.contains_key(secret_id);
     let is_pushed = have >= of && access.have >= access.of && access.waiting == 0;
-    let is_behind = !is_pushed || access.delay == Some(Delay::Tokens) || access.issued.iter().any(is_new);
+    let is_behind = !is_pushed || access.is_delivering_tokens || access.issued.iter().any(is_new);
     if is_behind && !plan.cluster.spec.hibernated && plan.observed.has_nodes_to_poll() {
         delay = delay.min(REQUEUE_SETTINGS);
     }

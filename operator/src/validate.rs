@@ -28,11 +28,11 @@ use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{
     Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, VERSION, checked, last_valid, location, pod_template,
-    privacy, ratchet, span_metrics, tenant_policy, views,
+    ratchet, span_metrics, tenant_policy, views,
 };
 use crate::names;
 use crate::quantity::{millis, units, written};
-use crate::version::{OLDEST, has_safe_defaults, is_supported};
+use crate::version::{OLDEST, is_supported, runs_0_7};
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// The only label by which Kubernetes keeps the traffic of a Service in a zone.
@@ -97,8 +97,7 @@ pub fn validate(
             .architecture
             .clone()
             .filter(|_| spec.image.repository.is_none()),
-        has_safe_defaults: has_safe_defaults(&version)
-            && lookups.oldest_version.as_deref().is_none_or(has_safe_defaults),
+        runs_0_7: runs_0_7(&version) && lookups.oldest_version.as_deref().is_none_or(runs_0_7),
         version,
         resources: compute.resources,
         cpu_millis: compute.cpu_millis,
@@ -146,10 +145,6 @@ pub fn validate(
     let folder = folder.filter(|_| spec.storage.r#type != StorageType::Filesystem);
     cluster.settings.storage.move_from = folder.map(|folder| Path::new(DATA).join(folder));
     hold_back_client_tls(&mut cluster, lookups);
-    // All nodes read one settings file, and older ones would refuse it.
-    if !cluster.has_safe_defaults {
-        privacy::without_disabled_rules(&mut cluster.settings.limits);
-    }
     cluster.settings.incidents.tenants = incidents::choices(&cluster, candidates);
     ineffective::record(&mut cluster, candidates);
     Ok(cluster)

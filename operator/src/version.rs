@@ -1,34 +1,16 @@
 //! Version skew policy: the permitted upgrades and downgrades.
 
-/// The oldest version that the operator manages. It changes nothing of older nodes ([`crate::observe::old_nodes`]).
-pub const OLDEST: &str = "0.5.0";
-
-/// The sort key of a version: major, minor, patch. A pre-release counts as its release. Unparsable text sorts first.
-pub fn order(text: &str) -> (u64, u64, u64) {
-    parse(text).unwrap_or_default()
-}
-
-fn parse(text: &str) -> Option<(u64, u64, u64)> {
-    let text = text.trim_start_matches('v');
-    let core = text.split(['-', '+']).next()?;
-    let mut parts = core.split('.').map(|part| part.parse().ok());
-    Some((parts.next()??, parts.next()??, parts.next().unwrap_or(Some(0))?))
-}
+use admin_protocol::version::parse;
+pub use admin_protocol::version::{OLDEST, is_supported, order};
 
 /// Whether two texts name the same release.
 pub fn is_same(a: &str, b: &str) -> bool {
     a.trim_start_matches('v') == b.trim_start_matches('v')
 }
 
-/// Whether a version is [`OLDEST`] or later. True for text that does not parse as a version.
-pub fn is_supported(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= order(OLDEST))
-}
-
-/// Whether nodes of this version know the access mode `protect_reads`, and redact and check rules by default. True for text that
-/// does not parse as a version.
-pub fn has_safe_defaults(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= (0, 6, 0))
+/// Whether nodes of this version know the settings that version 0.7 added. True for text that does not parse as a version.
+pub fn runs_0_7(text: &str) -> bool {
+    parse(text).is_none_or(|version| version >= (0, 7, 0))
 }
 
 /// Why the change from `running` to `wanted` is forbidden, if it is. `finalized` is the version whose formats are
@@ -77,20 +59,6 @@ mod tests {
         ] {
             let refused = refused(running, wanted, finalized);
             assert_eq!(refused.is_none(), is_allowed, "{running} to {wanted}: {refused:?}");
-        }
-        assert!(order("0.10.0") > order("0.9.9"));
-    }
-
-    #[test]
-    fn only_a_version_that_parses_can_be_too_old() {
-        for (text, wanted) in [
-            ("0.4.9", false),
-            ("v0.1.0", false),
-            ("0.5.0-rc.1", true),
-            ("0.10.0", true),
-            ("dev", true),
-        ] {
-            assert_eq!(is_supported(text), wanted, "{text}");
         }
     }
 }

@@ -520,12 +520,10 @@ async fn a_slow_service_is_named_by_the_same_labels_after_a_restart() {
 #[test]
 #[ignore = "needs Debian's Prometheus"]
 fn an_incident_fires_unless_a_receiver_is_told_of_it() {
-    // Nodes of 0.5 lack the second gauge.
     for (notified, alerts) in [
-        (None, &[Alert::ServiceChanged][..]),
-        (Some("0x480"), &[Alert::ServiceChanged]),
-        (Some("1 0x479"), &[Alert::ServiceChanged]),
-        (Some("1x480"), &[]),
+        ("0x480", &[Alert::ServiceChanged][..]),
+        ("1 0x479", &[Alert::ServiceChanged]),
+        ("1x480", &[]),
     ] {
         let mut recording = Recording::default().with_operator("healthy").with_targets(Some(1));
         let mut add = |gauge: &str, service: &str, values: &str| {
@@ -534,9 +532,7 @@ fn an_incident_fires_unless_a_receiver_is_told_of_it() {
         add("vivace_change", "cart", "1x480");
         add("vivace_change_notified", "cart", "1x480");
         add("vivace_change", "payment", "1x480");
-        if let Some(values) = notified {
-            add("vivace_change_notified", "payment", values);
-        }
+        add("vivace_change_notified", "payment", notified);
         recording.assert_fires(alerts);
     }
 }

@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use vivace_e2e::client::Tempo;
-use vivace_e2e::process::{Scratch, former_bin};
+use vivace_e2e::process::Scratch;
 use vivace_e2e::releases::{BACKUP, BUCKET, Feature, Member, Place, Release, archives, member_name, settled_status};
 
 use self::contents::{assert_contents, assert_policies};
@@ -28,7 +28,7 @@ const ALL_PLACES: &[Place] = &[Place::Blocks, Place::Logs];
 async fn every_release_opens_from_its_data_directories_its_bucket_and_its_backup() {
     let listed = std::fs::read_dir(archives()).unwrap();
     let all = Vec::from_iter(listed.map(|entry| entry.unwrap().path()));
-    assert!(all.len() >= 9, "fixtures are missing: {all:?}");
+    assert!(all.len() >= 10, "fixtures are missing: {all:?}");
     let opening = futures::stream::iter(&all).map(async |archive| {
         tokio::join!(open_data_directories(archive), async {
             open_bucket(archive).await;
@@ -104,31 +104,6 @@ async fn a_dead_member_holds_the_feature_level_back_until_it_is_removed() {
     })
     .await;
     assert_contents(&release, &members[1], ALL_PLACES).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the last release's binary"]
-async fn a_cluster_of_the_last_release_that_was_never_finalized_is_rolled() {
-    let archive = archives().join(OLDEST);
-    let _addresses = lock(&archive).await;
-    let (_scratch, release) = unpack(&archive, "rolled");
-    let mut members = start_members(&release, &former_bin().unwrap(), 3).await;
-    for number in 0..3 {
-        eventually("a settled cluster", 60, async || {
-            settled_status(&members).await.is_some()
-        })
-        .await;
-        let level = members[0].status().await.unwrap()["view"]["format"].take();
-        assert!(
-            number > 0 || level != FORMER_LEVEL,
-            "the last release has finalized by itself"
-        );
-        members.remove(number).node.stop().await.unwrap();
-        members.insert(number, start_member(&release, &binary(), number).await);
-        assert_contents(&release, &members[number], ALL_PLACES).await;
-    }
-    wait_for_upgrade(&release, &members).await;
-    assert_contents(&release, &members[0], ALL_PLACES).await;
 }
 
 /// Reserves the addresses on which a fixture's members listen, also against other processes.

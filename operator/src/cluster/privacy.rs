@@ -51,14 +51,6 @@ pub(super) fn disabled_in_settings(rules: &[DefaultRule]) -> Vec<written::NamedR
     rules.iter().map(convert).collect()
 }
 
-/// Leaves out `redact_disabled`, for nodes that have no default rules and would refuse the key.
-pub(crate) fn without_disabled_rules(limits: &mut settings::LimitSettings) {
-    limits.defaults.redact_disabled.clear();
-    for patch in limits.tenants.values_mut() {
-        patch.redact_disabled = None;
-    }
-}
-
 /// The first problem that nodes would find in the settings, with its field after `section`.
 pub(super) fn first_problem(settings: &NodeSettings, section: &str) -> Option<(String, String)> {
     let general = settings.validate().err().map(|error| error.problems().to_vec());

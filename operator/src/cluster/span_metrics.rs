@@ -11,7 +11,6 @@ use std::path::PathBuf;
 use conventions::wildcard;
 use crds::TracingClusterSpec;
 use crds::cluster::observability::When;
-use crds::cluster::security::AuthMode;
 use crds::cluster::span_metrics::{
     HistogramForm, MetricsProcessor, RemoteWrite, RemoteWriteMessage, TenantSpanMetrics,
 };
@@ -257,9 +256,7 @@ pub(crate) fn plan(
     let settings = &mut plan.settings;
     settings.interval = Period(super::period("spec.spanMetrics.interval", &wanted.interval, problems));
     settings.remote_write = wanted.remote_write.iter().map(|one| receiver(CLUSTER, one)).collect();
-    // Written out, because nodes of 0.5 have no default.
-    let default_label = (spec.auth.mode == AuthMode::Header).then(|| settings::span_metrics::TENANT_LABEL.to_owned());
-    settings.tenant_label = wanted.tenant_label.clone().or(default_label);
+    settings.tenant_label.clone_from(&wanted.tenant_label);
     settings.defaults.processors = match wanted.enabled {
         When::Always => Some(processors.unwrap_or_else(default_processors)),
         // Without a receiver, no metrics are generated.

@@ -22,8 +22,11 @@ pub(crate) fn name(cluster: &Cluster) -> String {
 
 /// `has_pod`: the node has a pod, whose machine has the volume.
 pub fn settings(cluster: &Cluster, has_pod: bool) -> ConfigMap {
+    let mut storage = cluster.settings.storage.clone();
+    // The Job has no cache, and must not start again when the volume grows.
+    storage.read_cache = None;
     let file = config_map::file(&NodeSettings {
-        storage: cluster.settings.storage.clone(),
+        storage,
         ..NodeSettings::default()
     });
     let inputs = (

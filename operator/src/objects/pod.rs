@@ -43,9 +43,6 @@ const PRE_STOP_SECONDS: i64 = 5;
 /// Failure threshold of the startup probe, two seconds apart: the time for replaying the log.
 const STARTUP_FAILURES_MAX: i32 = 900;
 
-/// The share of a volume for the disk cache, which gives way to the log and to merges.
-const READ_CACHE_PERCENT: u64 = 50;
-
 /// Stands for the node's command in the template's hash. Running pods carry that hash, so another word would restart them.
 const HASHED_COMMAND: &str = "standalone";
 
@@ -317,14 +314,7 @@ fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
         variables.extend(group.zone.clone().map(|zone| plain("VIVACE_ZONE", zone)));
     }
     // The operator refuses new rules that cannot apply, and the nodes must not refuse those that run (`cluster::ratchet`).
-    if crate::version::has_safe_defaults(&cluster.version) {
-        variables.push(plain("VIVACE_RULES_CHECKED", "true".to_owned()));
-        // Not in the settings, which nodes of 0.5 read too: their cache would not give way to the log.
-        if cluster.spec.storage.r#type != StorageType::Filesystem && cluster.settings.storage.read_cache.is_none() {
-            let mebibytes = (cluster.disk_bytes >> 20) * READ_CACHE_PERCENT / 100;
-            variables.push(plain("VIVACE_READ_CACHE", format!("{mebibytes}MiB")));
-        }
-    }
+    variables.push(plain("VIVACE_RULES_CHECKED", "true".to_owned()));
     if has_workload_identity(cluster, StorageType::S3)
         && let Some(credentials) = &cluster.spec.storage.credentials
         && let Some(role) = credentials.role_arn.clone()

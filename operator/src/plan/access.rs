@@ -24,8 +24,8 @@ use crate::token::Token;
 pub struct AccessState {
     /// The mode in the nodes' settings.
     pub mode: AccessMode,
-    /// Why that is not the spec's mode.
-    pub delay: Option<Delay>,
+    /// Whether the spec's mode waits until the clients that the operator configures have their tokens.
+    pub is_delivering_tokens: bool,
     /// Nodes that enforce the current policy.
     pub have: usize,
     /// Desired number of nodes.
@@ -40,15 +40,6 @@ pub struct AccessState {
     pub waiting: usize,
     /// Configured JWT grants that cannot work.
     pub jwt: jwt::AccessProblems,
-}
-
-/// Why the nodes do not get the spec's mode yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Delay {
-    /// A node would refuse the mode, or does not say its version.
-    OldNodes,
-    /// The clients that the operator configures do not have their tokens.
-    Tokens,
 }
 
 /// The planned changes to access control.
@@ -89,7 +80,7 @@ impl std::fmt::Debug for TokenWrites {
 /// Plans access control from the nodes' status and the Secrets.
 pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> Token) -> AccessPlan {
     let read = &observed.token_secrets;
-    let (mode, delay) = mode_of_nodes(cluster, observed);
+    let mode = mode_of_nodes(cluster, observed);
     if mode == AccessMode::Open {
         // Tokens are kept in case access control is enabled again.
         let settings = Ledger::default().settings(mode, &[]);
@@ -121,7 +112,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
     let mut state = AccessState {
         generated: of_clients.map(|grant| grant.secret_id()).filter(is_generated).collect(),
         mode,
-        delay,
+        is_delivering_tokens: mode != cluster.spec.auth.access_mode(),
         have,
         of,
         problems,
@@ -176,32 +167,17 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
 }
 
 /// The mode for the nodes' settings. An open cluster passes through `Observe`; one that is new, or protected already, does not.
-fn mode_of_nodes(cluster: &Cluster, observed: &Observed) -> (AccessMode, Option<Delay>) {
+fn mode_of_nodes(cluster: &Cluster, observed: &Observed) -> AccessMode {
     let wanted = cluster.spec.auth.access_mode();
     let current = observed.lookups.former_access.as_ref().map(|access| access.mode);
-    if wanted == AccessMode::ProtectReads && !cluster.has_safe_defaults {
-        let is_required = current.map_or(observed.access.mode == Some(AccessMode::Required), |mode| {
-            mode == settings::AccessMode::Required
-        });
-        let mode = if is_required {
-            AccessMode::Required
-        } else {
-            AccessMode::Observe
-        };
-        return (mode, Some(Delay::OldNodes));
-    }
     let is_stopped = cluster.spec.hibernated && observed.pods.is_empty();
     if !wanted.protects_reads() || current.is_none_or(settings::AccessMode::protects_reads) || is_stopped {
-        return (wanted, None);
+        return wanted;
     }
-    let delivered_by = observed.access.tokens_delivered_by.as_ref();
-    if delivered_by.is_none_or(|time| time.0 > observed.now) {
-        return (AccessMode::Observe, Some(Delay::Tokens));
+    match &observed.access.tokens_delivered_by {
+        Some(time) if time.0 <= observed.now => wanted,
+        _ => AccessMode::Observe,
     }
-    if wanted == AccessMode::ProtectReads && observed.versions().count() < observed.saved.pods() as usize {
-        return (AccessMode::Observe, Some(Delay::OldNodes));
-    }
-    (wanted, None)
 }
 
 impl AccessState {

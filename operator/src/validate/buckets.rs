@@ -27,8 +27,16 @@ impl<'a> KeyFiles<'a> {
     }
 }
 
+/// The share of a volume for the disk cache, which gives way to the log and to merges.
+const READ_CACHE_PERCENT: u64 = 50;
+
 pub(super) fn storage(cluster: &Cluster) -> StorageSettings {
-    bucket(&cluster.spec.storage, cluster.prefix.clone(), &KeyFiles::of(cluster))
+    let mut storage = bucket(&cluster.spec.storage, cluster.prefix.clone(), &KeyFiles::of(cluster));
+    if cluster.spec.storage.r#type != StorageType::Filesystem {
+        let mebibytes = (cluster.disk_bytes >> 20) * READ_CACHE_PERCENT / 100;
+        storage.read_cache = Some(settings::ByteSize(mebibytes << 20));
+    }
+    storage
 }
 
 pub(super) fn backup(cluster: &Cluster, problems: &mut Vec<Problem>) -> Option<BackupSettings> {

@@ -71,10 +71,7 @@ pub(super) fn check(settings: &NodeSettings, cluster: &Cluster, problems: &mut V
     let policy = &spec.exposure.network_policy;
     let senders_may_query = policy.query_from.is_empty()
         || (!policy.ingest_from.is_empty() && policy.ingest_from.iter().all(|peer| policy.query_from.contains(peer)));
-    let needs_token = match spec.auth.access_mode() {
-        AccessMode::ProtectReads => cluster.has_safe_defaults,
-        mode => mode == AccessMode::Required,
-    };
+    let needs_token = spec.auth.access_mode().protects_reads();
     let shares_port = spec.receivers.zipkin.enabled && settings.query.zipkin.is_some();
     if shares_port && policy.enabled && !senders_may_query && !needs_token {
         add(

@@ -7,8 +7,8 @@ use super::*;
 
 fn environment() -> Environment {
     Environment {
-        version: "0.5.1".to_owned(),
-        node_image: "registry:5000/vivace/vivace:0.5.1@sha256:0".to_owned(),
+        version: "0.6.1".to_owned(),
+        node_image: "registry:5000/vivace/vivace:0.6.1@sha256:0".to_owned(),
         namespace: "vivace-system".to_owned(),
         assigns_ids: false,
         architecture: None,
@@ -114,9 +114,9 @@ fn the_autoscaling_mode_selects_the_source_of_replicas() {
 
 #[test]
 fn the_image_is_composed_from_spec_and_defaults() {
-    assert_eq!(valid("size: demo").image, "registry:5000/vivace/vivace:0.5.1@sha256:0");
-    assert_eq!(valid("version: 0.5.0").image, "registry:5000/vivace/vivace:0.5.0");
-    assert_eq!(valid("image: {repository: 'mine:5000/v'}").image, "mine:5000/v:0.5.1");
+    assert_eq!(valid("size: demo").image, "registry:5000/vivace/vivace:0.6.1@sha256:0");
+    assert_eq!(valid("version: 0.6.0").image, "registry:5000/vivace/vivace:0.6.0");
+    assert_eq!(valid("image: {repository: 'mine:5000/v'}").image, "mine:5000/v:0.6.1");
     assert_eq!(valid("image: {tag: debug}").image, "registry:5000/vivace/vivace:debug");
     assert_eq!(
         valid("image: {tag: debug, digest: 'sha256:1'}").image,

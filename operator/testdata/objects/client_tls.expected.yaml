@@ -480,7 +480,7 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.5.1"
+        app.kubernetes.io/version: "0.6.1"
         tracing.vivace.dev/cluster: main
         tracing.vivace.dev/zone: node
     spec:
@@ -508,7 +508,7 @@ spec:
               fieldPath: metadata.name
         - name: VIVACE_ADVERTISE
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
-        image: registry.example.com/vivace/vivace:0.5.1
+        image: registry.example.com/vivace/vivace:0.6.1
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

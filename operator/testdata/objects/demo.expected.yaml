@@ -412,7 +412,7 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.5.1"
+        app.kubernetes.io/version: "0.6.1"
         tracing.vivace.dev/cluster: demo
         tracing.vivace.dev/zone: node
     spec:
@@ -422,7 +422,7 @@ spec:
         - serve
         - --config=/etc/vivace/config/node.yaml
         env: []
-        image: registry.example.com/vivace/vivace:0.5.1
+        image: registry.example.com/vivace/vivace:0.6.1
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

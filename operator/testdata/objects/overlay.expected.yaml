@@ -459,7 +459,7 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.5.1"
+        app.kubernetes.io/version: "0.6.1"
         team: observability
         tracing.vivace.dev/cluster: main
         tracing.vivace.dev/zone: node
@@ -494,7 +494,7 @@ spec:
           value: /etc/ssl/certs
         - name: RUST_LOG
           value: debug
-        image: registry.example.com/vivace/vivace:0.5.1
+        image: registry.example.com/vivace/vivace:0.6.1
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

@@ -506,7 +506,7 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         tracing.vivace.dev/cluster: main
         tracing.vivace.dev/zone: eu-west-1a
     spec:
@@ -548,7 +548,7 @@ spec:
           value: /var/run/secrets/tracing.vivace.dev/token/token
         - name: AWS_REGION
           value: eu-west-1
-        image: registry.example.com/vivace/vivace:0.5.0
+        image: registry.example.com/vivace/vivace:0.6.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -732,7 +732,7 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         tracing.vivace.dev/cluster: main
         tracing.vivace.dev/zone: eu-west-1b
     spec:
@@ -774,7 +774,7 @@ spec:
           value: /var/run/secrets/tracing.vivace.dev/token/token
         - name: AWS_REGION
           value: eu-west-1
-        image: registry.example.com/vivace/vivace:0.5.0
+        image: registry.example.com/vivace/vivace:0.6.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -958,7 +958,7 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         tracing.vivace.dev/cluster: main
         tracing.vivace.dev/zone: eu-west-1c
     spec:
@@ -1000,7 +1000,7 @@ spec:
           value: /var/run/secrets/tracing.vivace.dev/token/token
         - name: AWS_REGION
           value: eu-west-1
-        image: registry.example.com/vivace/vivace:0.5.0
+        image: registry.example.com/vivace/vivace:0.6.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

@@ -4,7 +4,7 @@ kind: TracingCluster
 metadata: {name: main, namespace: tracing, uid: 11111111-2222-3333-4444-555555555555}
 spec:
   size: medium
-  version: 0.5.0
+  version: 0.6.0
   topology: {zones: [eu-west-1a, eu-west-1b, eu-west-1c], hostAntiAffinity: Required}
   storage:
     type: S3

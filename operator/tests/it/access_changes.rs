@@ -39,7 +39,7 @@ impl Running {
             nodes: converged_pool(3).2,
             is_restart_held: false,
         };
-        running.set_versions(["0.6.0"; 3]);
+        running.set_versions(["0.7.0"; 3]);
         running
     }
 
@@ -154,45 +154,14 @@ async fn a_new_cluster_is_never_open() {
 }
 
 #[tokio::test]
-async fn an_upgrade_protects_reading_once_every_node_knows_the_mode() {
+async fn neither_a_silent_node_nor_a_lost_config_map_opens_the_cluster() {
     let mut running = Running::new(json!({})).await;
-    running.kubernetes.put(
-        "v1/a/configmaps/main-config",
-        json!({"metadata": {"labels": vivace_operator::names::labels("main")}, "data": {"node.yaml": "node: {cluster: main}"}}),
-    );
-    let still_open = (AccessMode::Observe, "NodesTooOld".to_owned());
-    for versions in [["0.5.0"; 3], ["0.6.0", "0.6.0", "0.5.0"]] {
-        running.set_versions(versions);
-        running.runs(13).await;
-        assert_eq!(running.state(), still_open);
-        assert_eq!(running.datasources(), [source("a/main")]);
-    }
-    let (pod, silent) = running.nodes.nodes.pop_last().unwrap();
-    running.runs(1).await;
-    assert_eq!(running.state(), still_open);
-    running.nodes.nodes.insert(pod, silent);
-    running.set_versions(["0.6.0"; 3]);
     running.runs(2).await;
     assert_eq!(running.state(), (AccessMode::ProtectReads, "ReadsProtected".to_owned()));
-
-    // Neither a silent node nor a lost ConfigMap opens the cluster again; only a rollback does.
     running.nodes.nodes.pop_last();
     running.kubernetes.delete("v1/a/configmaps/main-config");
     running.runs(2).await;
     assert_eq!(running.state().0, AccessMode::ProtectReads);
-    running.edit(json!({"version": "0.5.0"}));
-    running.runs(1).await;
-    assert_eq!(running.state(), still_open);
-}
-
-#[tokio::test]
-async fn old_nodes_that_require_tokens_are_not_opened() {
-    let mut running = Running::new(json!({"auth": {"access": {"mode": "Required"}}})).await;
-    running.set_versions(["0.5.0"; 3]);
-    running.runs(2).await;
-    running.edit(json!({"auth": {"access": {"mode": "ProtectReads"}}}));
-    running.runs(2).await;
-    assert_eq!(running.state().0, AccessMode::Required);
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ fn validated(storage: &str) -> Result<Cluster, Vec<Problem>> {
          storage: {{type: S3, recovery: Automatic, s3: {{bucket: traces}}, credentials: {{secretRef: {{name: own}}}}}}}}}}"
     );
     let environment = Environment {
-        version: "0.5.0".to_owned(),
+        version: "0.6.0".to_owned(),
         node_image: "vivace".to_owned(),
         namespace: "ops".to_owned(),
         ..Environment::default()

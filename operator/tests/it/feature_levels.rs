@@ -36,18 +36,18 @@ fn finalized_level(decision: &Decision) -> Option<u32> {
 #[test]
 fn a_level_is_enabled_once_every_node_supports_it() {
     let (mut cluster, hashes, mut observed) = converged();
-    observed.saved.finalized_version = Some("0.5.0".to_owned());
+    observed.saved.finalized_version = Some("0.6.0".to_owned());
     set_levels(&mut observed, NEXT, NEWEST);
     let decision = decide(&cluster, &observed, &hashes);
     assert_eq!(finalized_level(&decision), Some(NEXT));
-    assert_eq!(decision.saved.finalized_version.as_deref(), Some("0.5.1"));
+    assert_eq!(decision.saved.finalized_version.as_deref(), Some("0.6.1"));
 
     let mut mixed = observed.clone();
     mixed.nodes.values_mut().next().unwrap().formats = NEWEST;
     assert_eq!(finalized_level(&decide(&cluster, &mixed, &hashes)), None);
 
     cluster.spec.upgrade.finalize = Finalize::Manual;
-    for (approved, level) in [("0.5.0", None), ("0.5.1", Some(NEXT))] {
+    for (approved, level) in [("0.6.0", None), ("0.6.1", Some(NEXT))] {
         let annotation = (names::FINALIZE.to_owned(), approved.to_owned());
         cluster.annotations.extend([annotation]);
         assert_eq!(finalized_level(&decide(&cluster, &observed, &hashes)), level);
@@ -76,13 +76,13 @@ fn a_cluster_that_began_at_a_level_is_not_rolled_back() {
     for (enabled, is_refused) in [(NEXT, true), (NEWEST, false)] {
         let (mut cluster, mut hashes, mut observed) = converged();
         for node in observed.nodes.values_mut() {
-            node.version = "0.6.0".to_owned();
+            node.version = "0.7.0".to_owned();
         }
         cluster.spec.upgrade.finalize = Finalize::Manual;
         observed.saved.finalized_version = None;
         set_levels(&mut observed, NEXT, enabled);
         observed.saved = decide(&cluster, &observed, &hashes).saved;
-        cluster.version = "0.5.0".to_owned();
+        cluster.version = "0.6.0".to_owned();
         hashes.values_mut().for_each(|hash| hash.push('x'));
         let decision = decide(&cluster, &observed, &hashes);
         let reason = decision.stalled.map(|stall| stall.reason);
@@ -95,14 +95,14 @@ fn a_cluster_that_began_at_a_level_is_not_rolled_back() {
 #[test]
 fn enabling_the_level_of_the_oldest_version_leaves_the_rollback_open() {
     let (mut cluster, hashes, mut observed) = converged();
-    cluster.version = "0.6.0".to_owned();
+    cluster.version = "0.7.0".to_owned();
     for node in observed.nodes.values_mut() {
         node.version.clone_from(&cluster.version);
     }
     set_levels(&mut observed, OLDEST_PEER, 1);
     let decision = decide(&cluster, &observed, &hashes);
     assert_eq!(finalized_level(&decision), Some(OLDEST_PEER));
-    assert_eq!(decision.saved.finalized_version.as_deref(), Some("0.5.0"));
+    assert_eq!(decision.saved.finalized_version.as_deref(), Some("0.6.0"));
 }
 
 #[tokio::test]

@@ -182,7 +182,7 @@ async fn the_health_check_is_the_evidence() {
 #[tokio::test]
 async fn a_sign_in_page_is_no_grafana_costs_one_request_and_blocks_no_deletion() {
     for behaviour in [Behaviour::Redirect, Behaviour::SignInPage] {
-        let spec = json!({"version": "0.5.0", "auth": {"mode": "Header"}, "grafana": {"publicUrl": "https://grafana.example"}});
+        let spec = json!({"version": "0.6.0", "auth": {"mode": "Header"}, "grafana": {"publicUrl": "https://grafana.example"}});
         let grafana = Grafana::with(json!([{"uid": "logs", "name": "Logs", "type": "loki"}]), spec).await;
         let kubernetes = &grafana.kubernetes;
         for number in 0..5 {

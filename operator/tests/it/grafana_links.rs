@@ -245,7 +245,7 @@ async fn series_and_links_name_the_tenant_and_the_cluster_unless_that_is_turned_
     add_tenant(&kubernetes, "shop", json!({}));
     kubernetes.runs("a", "main", 3).await;
     let settings = kubernetes.settings("a", "main").span_metrics;
-    assert_eq!(settings.tenant_label.as_deref(), Some("tenant"));
+    assert_eq!(settings.tenant_label(true), "tenant");
     assert_eq!(settings.external_labels["tracing_cluster"], "a/main");
     let link = json_data(&kubernetes)["tracesToMetrics"]["queries"][0]["query"].take();
     assert!(

@@ -29,8 +29,8 @@ pub(crate) static ADMISSIONS: LazyLock<[Admission; 2]> =
 
 pub(crate) fn environment() -> Environment {
     Environment {
-        version: "0.5.1".to_owned(),
-        node_image: "registry.example.com/vivace/vivace:0.5.1".to_owned(),
+        version: "0.6.1".to_owned(),
+        node_image: "registry.example.com/vivace/vivace:0.6.1".to_owned(),
         namespace: "vivace-system".to_owned(),
         assigns_ids: false,
         architecture: Some("amd64".to_owned()),
@@ -38,10 +38,10 @@ pub(crate) fn environment() -> Environment {
     }
 }
 
-/// An operator whose nodes have the safe defaults.
+/// An operator whose nodes know every setting.
 pub(crate) fn current_environment() -> Environment {
     Environment {
-        version: "0.6.0".to_owned(),
+        version: "0.7.0".to_owned(),
         node_image: "vivace".to_owned(),
         ..environment()
     }
@@ -302,13 +302,13 @@ const BASE: &str = "# pods=3\napiVersion: tracing.vivace.dev/v1alpha1\nkind: Tra
 const WITH_SECRET: &str =
     "  spanMetrics: {remoteWrite: [{name: main, url: 'http://a/w', bearerTokenSecretRef: {name: a, key: b}}]}\n";
 
-/// Nodes that keep their version are not restarted by an upgrade of the operator.
+/// The name of the node's command is no reason for an upgraded operator to restart nodes that keep their version.
 #[test]
 fn serve_restarts_no_pod_that_was_started_with_standalone() {
-    let input = input(&format!("{BASE}  version: 0.5.0\n"));
+    let input = input(&format!("{BASE}  version: 0.6.0\n"));
     let set = build(&validated(&input), &input.given).stateful_sets.remove(0);
     let hash = hash_of(&set);
-    // The template as an operator of version 0.5 hashes it.
+    // The template as released operators hash it.
     let mut template = set.spec.unwrap().template;
     let annotations = template.metadata.as_mut().unwrap().annotations.as_mut().unwrap();
     annotations.retain(|name, _| name.ends_with("/settings"));
@@ -348,7 +348,7 @@ fn only_static_settings_change_the_pod_hash() {
         assert_eq!(hash(live), unchanged, "{live}");
     }
     for restart in [
-        "  version: 0.5.0\n",
+        "  version: 0.6.0\n",
         "  image: {digest: 'sha256:0000000000000000000000000000000000000000000000000000000000000000'}\n",
         "  resources: {requests: {cpu: 3}}\n",
         "  auth: {mode: Header, access: {mode: Required}}\n",

@@ -1,4 +1,4 @@
-//! Nodes before version 0.5: the operator changes nothing of them, and hibernation leads to a current version.
+//! Nodes before version 0.6: the operator changes nothing of them, and hibernation leads to a current version.
 
 use crds::TracingCluster;
 use serde_json::{Value, json};
@@ -85,7 +85,7 @@ async fn old_nodes_are_left_alone_and_their_successors_get_every_policy() {
         (false, "0.2.0", true),
         (true, "0.2.0", true),
         (true, "0.3.0", false),
-        (false, "0.4.0", true),
+        (false, "0.5.0", true),
     ] {
         let spec = json!({"version": pinned.then_some(version)});
         let kubernetes = old_cluster(spec, version, reported.then_some(version)).await;
@@ -97,11 +97,11 @@ async fn old_nodes_are_left_alone_and_their_successors_get_every_policy() {
 
         edit(&kubernetes, json!({"replicas": null})).await;
         hibernate(&kubernetes).await;
-        edit(&kubernetes, json!({"version": pinned.then_some("0.6.0")})).await;
+        edit(&kubernetes, json!({"version": pinned.then_some("0.7.0")})).await;
         edit(&kubernetes, json!({"hibernated": false})).await;
         assert_eq!(replicas(&kubernetes), 1);
         let template = kubernetes.get(SET).unwrap()["spec"]["template"].take();
-        assert_eq!(template["spec"]["containers"][0]["image"], "vivace:0.6.0");
+        assert_eq!(template["spec"]["containers"][0]["image"], "vivace:0.7.0");
         // The new node does not answer yet.
         kubernetes.put(POD, template);
         kubernetes.runs("a", "main", 2).await;
@@ -115,13 +115,13 @@ async fn old_nodes_are_left_alone_and_their_successors_get_every_policy() {
 
 #[tokio::test]
 async fn a_new_version_without_hibernation_changes_nothing() {
-    let kubernetes = old_cluster(json!({"version": "0.4.0"}), "0.4.0", None).await;
+    let kubernetes = old_cluster(json!({"version": "0.5.0"}), "0.5.0", None).await;
     // The StatefulSet is about to create the pod again.
     kubernetes.delete(POD);
     let before = of_nodes(&kubernetes);
-    for version in ["0.5.0", "0.6.0"] {
+    for version in ["0.6.0", "0.7.0"] {
         edit(&kubernetes, json!({"version": version})).await;
-        assert_stalled(&kubernetes, "NodesTooOld", "nodes of version 0.4.0");
+        assert_stalled(&kubernetes, "NodesTooOld", "nodes of version 0.5.0");
         assert_eq!(of_nodes(&kubernetes), before);
     }
 }
@@ -133,8 +133,8 @@ async fn stopped_nodes_are_not_woken_with_their_old_version_or_image() {
     for (old, label, new) in [
         (json!({"version": "0.2.0"}), "0.2.0", json!({"version": null})),
         // The label has the version of the operator that created the pod.
-        (digest("0"), "0.5.0", digest("1")),
-        (tag("former"), "0.5.0", tag("next")),
+        (digest("0"), "0.6.0", digest("1")),
+        (tag("former"), "0.6.0", tag("next")),
     ] {
         let kubernetes = old_cluster(old, label, Some("0.2.0")).await;
         let [_, template, settings] = of_nodes(&kubernetes);
@@ -153,12 +153,12 @@ async fn stopped_nodes_are_not_woken_with_their_old_version_or_image() {
 #[test]
 fn a_nodes_report_counts_before_its_label_and_before_the_status() {
     for (reports, label, in_status, wanted) in [
-        (["0.4.0", "0.5.0", "0.5.0"], "0.5.0", "0.5.0", Some("0.4.0")),
-        (["0.6.0", "0.6.0", "0.6.0"], "0.4.0", "0.4.0", None),
-        (["0.6.0", "", ""], "0.6.0", "0.4.0", None),
-        (["0.5.0", "0.5.0", ""], "0.4.0", "0.5.0", Some("0.4.0")),
-        (["", "", ""], "0.5.0", "0.3.0", Some("0.3.0")),
-        (["dev", "dev", "dev"], "0.6.0", "dev", None),
+        (["0.5.0", "0.6.0", "0.6.0"], "0.6.0", "0.6.0", Some("0.5.0")),
+        (["0.7.0", "0.7.0", "0.7.0"], "0.5.0", "0.5.0", None),
+        (["0.7.0", "", ""], "0.7.0", "0.5.0", None),
+        (["0.6.0", "0.6.0", ""], "0.5.0", "0.6.0", Some("0.5.0")),
+        (["", "", ""], "0.6.0", "0.3.0", Some("0.3.0")),
+        (["dev", "dev", "dev"], "0.7.0", "dev", None),
     ] {
         let (_, _, mut observed) = converged_pool(3);
         assert_eq!(observed.nodes.len(), reports.len());
@@ -172,7 +172,7 @@ fn a_nodes_report_counts_before_its_label_and_before_the_status() {
             "{{apiVersion: x, kind: y, metadata: {{}}, spec: {{storage: {{type: Filesystem}}}}, status: {{version: {in_status}}}}}"
         ));
         assert_eq!(
-            old_nodes::find(&resource, &observed, "0.6.0").as_deref(),
+            old_nodes::find(&resource, &observed, "0.7.0").as_deref(),
             wanted,
             "{reports:?}"
         );
@@ -181,21 +181,21 @@ fn a_nodes_report_counts_before_its_label_and_before_the_status() {
 
 #[tokio::test]
 async fn an_old_version_is_refused_for_a_new_cluster_and_as_a_rollback() {
-    let new = created(json!({"version": "0.4.0"})).await;
-    assert_stalled(&new, "UpgradeBlocked", "write at least 0.5.0");
+    let new = created(json!({"version": "0.5.0"})).await;
+    assert_stalled(&new, "UpgradeBlocked", "write at least 0.6.0");
     assert_eq!(of_nodes(&new), [None, None, None]);
 
     let running = created(json!({})).await;
     let before = of_nodes(&running);
-    edit(&running, json!({"version": "0.4.0"})).await;
-    assert_stalled(&running, "UpgradeBlocked", "write at least 0.5.0");
+    edit(&running, json!({"version": "0.5.0"})).await;
+    assert_stalled(&running, "UpgradeBlocked", "write at least 0.6.0");
     assert_eq!(of_nodes(&running), before);
 }
 
 #[tokio::test]
 async fn a_cluster_of_old_nodes_is_purged_with_the_operators_image() {
-    let spec = json!({"version": "0.4.0", "image": {"tag": "former"}, "deletionPolicy": "DeleteAll"});
-    let kubernetes = old_cluster(spec, "0.4.0", Some("0.4.0")).await;
+    let spec = json!({"version": "0.5.0", "image": {"tag": "former"}, "deletionPolicy": "DeleteAll"});
+    let kubernetes = old_cluster(spec, "0.5.0", Some("0.5.0")).await;
     kubernetes.put(CLUSTER, json!({"status": {"ownerID": "0f"}}));
     kubernetes.runs("a", "main", 2).await;
     kubernetes.delete(CLUSTER);
@@ -203,7 +203,7 @@ async fn a_cluster_of_old_nodes_is_purged_with_the_operators_image() {
     kubernetes.runs("a", "main", 3).await;
     let job = "batch/v1/a/jobs/main-purge";
     let pod = kubernetes.get(job).unwrap()["spec"]["template"]["spec"].take();
-    assert_eq!(pod["containers"][0]["image"], "vivace:0.6.0");
+    assert_eq!(pod["containers"][0]["image"], "vivace:0.7.0");
     let complete = json!({"succeeded": 1, "conditions": [{"type": "Complete", "status": "True"}]});
     kubernetes.put(job, json!({"status": complete}));
     kubernetes.runs("a", "main", 2).await;

@@ -104,7 +104,7 @@ async fn the_senders_of_a_tenant_whose_rules_cannot_apply_are_suspended() {
 }
 
 #[tokio::test]
-async fn default_rules_are_switched_off_only_on_nodes_that_have_them() {
+async fn default_rules_are_switched_off_for_the_cluster_and_for_a_tenant() {
     let kubernetes = running(json!({"limits": {"redactDisabled": ["url-credentials"]}})).await;
     add_tenant(&kubernetes, "single-tenant", json!({"limits": {"redactDisabled": []}}));
     kubernetes.runs("a", "main", 1).await;
@@ -114,10 +114,4 @@ async fn default_rules_are_switched_off_only_on_nodes_that_have_them() {
         [settings::redaction::NamedRule::UrlCredentials]
     );
     assert_eq!(limits.tenants["single-tenant"].redact_disabled, Some(Vec::new()));
-    edit(&kubernetes, json!({"version": "0.5.0"})).await;
-    let file = kubernetes.get("v1/a/configmaps/main-config").unwrap().to_string();
-    assert!(
-        !file.contains("redact_disabled") && !file.contains("protect_reads"),
-        "{file}"
-    );
 }

@@ -29,7 +29,7 @@ const TEXTS: &[&str] = &[
     "777d",
     "claim.wrong",
     "77Gi",
-    "0.5.2",
+    "0.6.2",
     "https://wrong.example",
     "wrong.example",
     "/wrong",
@@ -53,7 +53,7 @@ const TEXTS: &[&str] = &[
 /// Specs with the sections that no example has.
 const MORE: &[&str] = &[
     "{auth: {access: {mode: Observe}}, exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.1.0.0/16]}}}",
-    "{version: 0.5.0, links: [{name: a, url: 'https://a'}], \
+    "{version: 0.6.0, links: [{name: a, url: 'https://a'}], \
      backup: {storage: {type: S3, s3: {bucket: safe}, role: {arn: 'arn:a'}}}}",
     "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
     "{backup: {storage: {type: GCS, gcs: {bucket: safe}, credentials: {secretRef: {name: a}}}}}",

@@ -455,7 +455,7 @@ async fn a_settings_change_is_a_restart_and_a_version_change_an_upgrade() {
     let restart = (OperationKind::Restart, "Restarting".to_owned(), "Restart".to_owned());
     assert_eq!(begun(&mut operator).await, restart);
     operator.observed.saved.operation = Default::default();
-    operator.cluster.version = "0.5.2".to_owned();
+    operator.cluster.version = "0.6.2".to_owned();
     let upgrade = (OperationKind::Upgrade, "Upgrading".to_owned(), "Upgrade".to_owned());
     assert_eq!(begun(&mut operator).await, upgrade);
 }

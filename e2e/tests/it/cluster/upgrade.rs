@@ -18,7 +18,7 @@ use crate::fixture::eventually;
 
 /// The feature levels of the last release and of this program.
 pub(crate) const FORMER_LEVEL: u64 = 4;
-pub(crate) const LEVEL: u64 = 4;
+pub(crate) const LEVEL: u64 = 5;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the last release's binary"]

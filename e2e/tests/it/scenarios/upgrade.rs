@@ -12,7 +12,7 @@ use super::{PODS, ScenarioContext, TENANT, lifecycle};
 use crate::cluster::upgrade::{FORMER_LEVEL, LEVEL};
 
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
-pub(super) const FORMER_VERSION: &str = "0.5.0";
+pub(super) const FORMER_VERSION: &str = "0.6.0";
 /// Without a new feature level the operator has nothing to finalize, and the rollback stays open.
 const FINALIZED: &str = if LEVEL > FORMER_LEVEL { VERSION } else { FORMER_VERSION };
 

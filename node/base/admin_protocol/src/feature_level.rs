@@ -4,12 +4,12 @@
 /// The level that this program takes for granted: it refuses a peer that does not know it, and raises a ring to it.
 pub const OLDEST_PEER: u32 = 4;
 /// The newest level that this program knows.
-pub const NEWEST: u32 = 4;
+pub const NEWEST: u32 = 5;
 
 #[cfg(test)]
 mod tests {
     /// The last released minor version, and its highest level.
-    const RELEASED: (&str, u32) = ("0.5.", 4);
+    const RELEASED: (&str, u32) = ("0.6.", 4);
 
     /// The operator refuses a rollback by the minor version, so a released one must keep its level.
     #[test]

@@ -13,6 +13,7 @@ mod ring;
 mod signals;
 mod span_metrics;
 mod status;
+pub mod version;
 
 pub use command::{Command, DrainMode, MemberZone};
 pub use ring::{LAG_MAX, Member, MemberState, RaftId, RingView, Role, Shard, Shards, TenantUse, Volume};

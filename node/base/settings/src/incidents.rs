@@ -85,7 +85,6 @@ section! {
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Subscribed topics: `incidents`, and `errors` that are new, have regressed or came with a release.
-        #[serde(skip_serializing_if = "is_only_incidents")]
         topics: Vec<Topic> = vec![Topic::Incidents],
         /// Only incidents of these tenants. Empty: of all.
         tenants: Vec<String> = Vec::new(),
@@ -133,11 +132,6 @@ named!(Topic {
     Incidents = "incidents",
     Errors = "errors",
 });
-
-/// The default is not written, because nodes of 0.5 refuse the field.
-fn is_only_incidents(topics: &[Topic]) -> bool {
-    topics == [Topic::Incidents]
-}
 
 impl NotificationReceiver {
     /// Whether `tenants` has this tenant, or is empty. `*` may be part of a tenant's id, so it is no wildcard here.

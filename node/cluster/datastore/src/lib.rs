@@ -19,6 +19,7 @@
 //! | ring duties and leader balancing of [`membership::members`] | nothing | open, with peers | stop token |
 //! | leader failover, disk stall detection ([`membership::disk_watchdog`]) | nothing | open, with peers | stop token |
 //! | raising of an old ring's level ([`membership::feature_level`]) | its notice | open | the level is reached; stop token |
+//! | check of the members' versions ([`membership::member_versions`]) | its notice | open, with peers | the upgrade is finalized; stop token |
 //! | admin port, one per connection | sockets | open | stop token |
 //! | detection of lasting refusals | their notices | open | stop token |
 //! | departure of tenants ([`write::tenants`]) | their notice | open, with multitenancy | stop token |

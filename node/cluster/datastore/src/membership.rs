@@ -8,6 +8,7 @@ pub(crate) mod clocks;
 pub(crate) mod disk_watchdog;
 pub(crate) mod feature_level;
 pub(crate) mod identity;
+pub(crate) mod member_versions;
 pub(crate) mod members;
 pub(crate) mod peer_service;
 pub(crate) mod peers;
@@ -85,6 +86,11 @@ impl Membership {
         background.spawn(|stop| ring::exit_if_damaged(Arc::clone(&ring), abort, stop));
         let raising = feature_level::raise_to_oldest(Arc::clone(&ring), Arc::clone(&context.notices));
         background.spawn(|stop| stop.run_until_cancelled_owned(raising));
+        if let Some(peers) = &peers {
+            let notices = Arc::clone(&context.notices);
+            let watching = member_versions::watch(Arc::clone(&ring), peers.transport.clone(), notices);
+            background.spawn(|stop| stop.run_until_cancelled_owned(watching));
+        }
         let count = u32::try_from(ring.ring_view().state.map.shards.len()).unwrap_or(u32::MAX);
         let configured = settings.shards.count;
         let is_ignored = match peers {

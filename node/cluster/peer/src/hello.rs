@@ -82,7 +82,8 @@ pub enum HelloRefusal {
     TooOld { level: u32 },
     /// The caller's program is below [`OLDEST_PEER`].
     #[error(
-        "the caller runs a version before 0.5: stop all nodes, and start them on this version (docs/operate/upgrades.md)"
+        "the caller's version is too old for a rolling upgrade: stop all nodes, and start them on this version \
+         (docs/operate/upgrades.md)"
     )]
     Unsupported,
     /// The peer uses another protocol, or an unsupported version of this one.

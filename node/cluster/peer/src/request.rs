@@ -59,7 +59,7 @@ pub enum PeerRequest {
     Erasure,
     /// To the ring's leader: run this [`admin_protocol::Command`], as JSON.
     AdminCommand(Bytes),
-    /// To the ring's leader: its admin status.
+    /// To any member: its admin status. The ring's leader has the status of the whole cluster.
     AdminStatus,
     /// To any member: the spans that it has received from these tenants, or from all.
     Received(Vec<TenantId>),

@@ -24,8 +24,8 @@ fn cluster() -> Cluster {
                 credentials: {mode: NodeIdentity}}}}";
     let resource: TracingCluster = crate::test_yaml::parse(text);
     let environment = Environment {
-        version: "0.5.0".to_owned(),
-        node_image: "vivace:0.5.0".to_owned(),
+        version: "0.6.0".to_owned(),
+        node_image: "vivace:0.6.0".to_owned(),
         namespace: "operators".to_owned(),
         assigns_ids: false,
         architecture: None,

@@ -4,7 +4,7 @@ use crds::cluster::access::AccessMode;
 
 use super::Conditions;
 use crate::cluster::{Cluster, Problem};
-use crate::plan::access::{AccessState, Delay};
+use crate::plan::access::AccessState;
 
 /// The reason for an open cluster that is exposed outside Kubernetes; also published as an event.
 pub(in crate::status) const OPEN_TO_OUTSIDE: &str = "OpenToOutside";
@@ -28,7 +28,7 @@ pub(in crate::status) fn tenant_condition(conditions: &mut Conditions<'_>, clust
     // Without the progress of the policy, or a change of one tenant's token would rewrite the status of all.
     let state = AccessState {
         mode: state.mode,
-        delay: state.delay,
+        is_delivering_tokens: state.is_delivering_tokens,
         ..AccessState::default()
     };
     let (is_protected, reason, message) = evaluate(cluster, &state);
@@ -57,8 +57,8 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
     } else {
         String::new()
     };
-    match (state.mode, state.delay) {
-        (AccessMode::Open, _) => {
+    match state.mode {
+        AccessMode::Open => {
             let entry_point = cluster.spec.exposure.entry_point();
             let clients = entry_point.map_or_else(
                 || "any client that reaches the nodes".to_owned(),
@@ -69,30 +69,22 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
             let message = format!("{clients} reads and writes everything: write spec.auth.access.mode: ProtectReads");
             (false, entry_point.map_or("Open", |_| OPEN_TO_OUTSIDE), message)
         }
-        (AccessMode::Observe, None) => (false, "Observing", format!("all requests are served; {REQUIRE}")),
-        (AccessMode::Observe, Some(Delay::OldNodes)) => {
-            let message = "reading is still open to any client, until every node answers and runs version 0.6 or later";
-            (false, "NodesTooOld", message.to_owned())
-        }
-        (AccessMode::Observe, Some(Delay::Tokens)) => {
+        AccessMode::Observe if state.is_delivering_tokens => {
             let message = "reading is still open to any client, until every node accepts the tokens, and Grafana and Prometheus \
                            have had time to load theirs";
             (false, "DeliveringTokens", message.to_owned())
         }
+        AccessMode::Observe => (false, "Observing", format!("all requests are served; {REQUIRE}")),
         _ if have < of => (
             false,
             "Pushing",
             format!("{have} of {of} nodes enforce the current access policy"),
         ),
-        (AccessMode::ProtectReads, _) => {
+        AccessMode::ProtectReads => {
             let message = format!("reading needs a token, and every sender is accepted; {REQUIRE}{waits}");
             (true, "ReadsProtected", message)
         }
-        (AccessMode::Required, None) => (true, "Required", format!("every node asks for a token{waits}")),
-        (AccessMode::Required, Some(_)) => {
-            let message = format!("senders need a token too, until every node runs version 0.6 or later{waits}");
-            (true, "Required", message)
-        }
+        AccessMode::Required => (true, "Required", format!("every node asks for a token{waits}")),
     }
 }
 

@@ -143,7 +143,7 @@ impl FakeCluster {
         let id = self.disk_of(pod).unwrap();
         let disk = &self.disks[&id];
         NodeStatus {
-            version: "0.5.1".to_owned(),
+            version: "0.6.1".to_owned(),
             incarnation: incarnation(id),
             cluster_id: disk.cluster.clone(),
             raft_id: disk.raft_id.filter(|id| self.member(*id).is_some()),

@@ -278,9 +278,7 @@ fn a_request_of_another_minor_version_is_refused() {
         .strip_prefix(own.as_bytes())
         .expect("a request names its version");
     assert!(ScanRequest::decode(&request).is_ok());
-    assert!(ScanRequest::decode(&[b"0.5", rest].concat()).is_err());
-    // Version 0.5 begins its requests with the byte 7, and refuses any other.
-    assert!(ScanRequest::decode(&[7, 2, 7]).is_err() && request[0] != 7);
+    assert!(ScanRequest::decode(&[b"0.6", rest].concat()).is_err());
 }
 
 /// A block that the other node does not know is scanned locally; a block of another tenant is not scanned there.
