@@ -70,6 +70,10 @@ pub struct AccessIssuer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100), regex(pattern = "^[-_A-Za-z0-9]+$"))]
     pub token_header: Option<String>,
+    /// Whether grants may use the claim email of a token that has no claim email_verified. Set it only if the issuer's users
+    /// cannot choose their own address. Default: false. Change: live.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trust_emails: bool,
     /// Lets people sign in to the web UI with this issuer. Default: the UI only takes pasted tokens. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sign_in: Option<SignIn>,

@@ -97,7 +97,7 @@ pub(crate) fn add(
     let issuers = configured.issuers.iter();
     settings
         .issuers
-        .extend(issuers.map(|issuer| (issuer.name.clone(), in_settings(issuer))));
+        .extend(issuers.map(|issuer| (issuer.name.clone(), in_settings(cluster, issuer))));
     let without_kubernetes = match kubernetes(cluster, &configured.issuers, service_accounts) {
         Ok(issuer) => {
             settings.issuers.insert(KUBERNETES.to_owned(), issuer);
@@ -175,7 +175,7 @@ pub(crate) fn add(
     problems
 }
 
-fn in_settings(issuer: &access::AccessIssuer) -> IssuerSettings {
+fn in_settings(cluster: &Cluster, issuer: &access::AccessIssuer) -> IssuerSettings {
     let mut audiences = issuer.audiences.clone();
     let sign_in = issuer.sign_in.as_ref().map(|sign_in| {
         if !audiences.contains(&sign_in.client_id) {
@@ -200,6 +200,8 @@ fn in_settings(issuer: &access::AccessIssuer) -> IssuerSettings {
         jwks_url: issuer.jwks_url.clone(),
         ca_file: issuer_ca_file(issuer),
         token_header: issuer.token_header.clone(),
+        // Nodes of 0.6 trust such addresses anyway.
+        trust_emails: issuer.trust_emails && cluster.runs_0_7,
         ..IssuerSettings::default()
     }
 }

@@ -353,6 +353,19 @@ fn by_jwt(access: &AccessSettings) -> Vec<String> {
 
 const API_SERVER: &str = "https://kubernetes.default.svc";
 
+#[test]
+fn only_nodes_that_know_the_setting_get_trust_emails() {
+    let issuers = "issuers: [{name: sso, issuer: 'https://sso.example', audiences: [vivace], trustEmails: true}]";
+    for (version, is_written) in [("0.6.0", false), ("0.7.0", true)] {
+        let text = format!("{CLUSTER}  version: {version}\n  auth: {{access: {{mode: Required, {issuers}}}}}\n");
+        assert_eq!(
+            planned(&text, None).0.issuers["sso"].trust_emails,
+            is_written,
+            "{version}"
+        );
+    }
+}
+
 /// Pods authenticate with their ServiceAccount's JWT and users with single sign-on, so neither needs a token Secret.
 #[test]
 fn service_accounts_and_sso_users_get_jwt_grants() {

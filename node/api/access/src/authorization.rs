@@ -9,12 +9,12 @@ use model::TenantId;
 use settings::{AccessMode, Role, TokenDigest};
 
 use crate::credential::{self, CredentialError, PresentedToken};
-use crate::denial::{Denial, unavailable};
+use crate::denial::{Denial, UNTRUSTED_EMAIL_TEXT, unavailable};
 use crate::identity::Identity;
 use crate::policy::{ActiveGrant, Policy};
 use crate::tenant::{TENANT_HEADER, Tenancy};
 use crate::{Access, AccessRequest, LOCKED, REFUSED, Sender, WOULD_REFUSE, labels, view};
-use api_error::ApiError;
+use api_error::{ApiError, Kind};
 use net::client_identity::Client;
 
 /// Whether a request only sends spans, and so learns nothing about stored ones.
@@ -280,11 +280,17 @@ impl Access {
                 self.metrics.access_requests.get_or_create(&labels(name, outcome)).inc();
                 let tenant = tenant_of(request, grant.and_then(|grant| grant.only_tenant()));
                 log_denial(&denial, request, (name, subject, tenant), presented, is_refused);
-                if is_refused {
-                    Err(denial.refusal(request))
-                } else {
-                    Ok(None)
+                if !is_refused {
+                    return Ok(None);
                 }
+                let mut refusal = denial.refusal(request);
+                if refusal.kind == Kind::Forbidden
+                    && let Ok((_, Some(identity))) = &found
+                    && identity.has_untrusted_email
+                {
+                    refusal.message = format!("{}: {UNTRUSTED_EMAIL_TEXT}", refusal.message).into();
+                }
+                Err(refusal)
             }
         }
     }

@@ -16,6 +16,9 @@ use net::grpc::is_call;
 const MISSING_TEXT: &str =
     r#"no credential: send "Authorization: Bearer TOKEN", or basic auth with the token as password"#;
 const INVALID_TEXT: &str = "credential is not valid here: ask this store's administrator for a new one";
+pub(super) const UNTRUSTED_EMAIL_TEXT: &str = "the token has no claim email_verified, so grants by email do not apply to it. If \
+    users cannot choose their own address at this issuer, an administrator can set trust_emails: true for it in access.issuers \
+    (trustEmails in a TracingCluster)";
 const NO_TENANT_TEXT: &str = "credential is for several tenants: name one in X-Scope-OrgID";
 const UNVERIFIABLE_TEXT: &str = "credentials cannot be checked at the moment: try again";
 pub(super) const NO_MULTITENANCY_TEXT: &str =
@@ -42,6 +45,8 @@ pub(super) enum Denial {
     Invalid(&'static str),
     /// A valid JWT or certificate matches no grant; with its subject.
     NoMatchingGrant(String),
+    /// A valid JWT matches no grant, and its `email` was ignored because it has no `email_verified`; with its subject.
+    UntrustedEmail(String),
     /// The credential cannot be verified at the moment; with the reason, for logs.
     Unverifiable(&'static str),
     /// The request has several credentials.
@@ -77,6 +82,7 @@ impl Denial {
             Self::Missing => "no credential",
             Self::Invalid(reason) | Self::Unverifiable(reason) => reason,
             Self::NoMatchingGrant(_) => "no grant matches this JWT or certificate",
+            Self::UntrustedEmail(_) => "JWT: it has no email_verified, and its issuer has no trust_emails",
             Self::Several => "several credentials",
             Self::TooLong => "credential is too long",
             Self::Expired(_) => "credential has ended",
@@ -91,7 +97,7 @@ impl Denial {
     /// The authenticated subject, if any.
     pub(super) fn subject(&self) -> Option<&str> {
         match self {
-            Self::NoMatchingGrant(subject) => Some(subject),
+            Self::NoMatchingGrant(subject) | Self::UntrustedEmail(subject) => Some(subject),
             _ => None,
         }
     }
@@ -100,9 +106,12 @@ impl Denial {
     pub(super) fn refusal(self, request: AccessRequest<'_>) -> ApiError {
         let challenges: &[_] = match self {
             Self::Missing => &MISSING_CHALLENGES,
-            Self::Invalid(_) | Self::NoMatchingGrant(_) | Self::Several | Self::TooLong | Self::Expired(_) => {
-                &INVALID_CHALLENGES
-            }
+            Self::Invalid(_)
+            | Self::NoMatchingGrant(_)
+            | Self::UntrustedEmail(_)
+            | Self::Several
+            | Self::TooLong
+            | Self::Expired(_) => &INVALID_CHALLENGES,
             Self::Role(_) | Self::Tenant | Self::Views => &INSUFFICIENT_CHALLENGES,
             Self::NoTenant | Self::NeedsMultitenancy | Self::Unverifiable(_) | Self::Header(_) => &[],
         };
@@ -113,6 +122,7 @@ impl Denial {
                 ApiError::new(Kind::Unauthenticated, format!("{MISSING_TEXT}{hint}"))
             }
             Self::Invalid(_) | Self::NoMatchingGrant(_) => ApiError::new(Kind::Unauthenticated, INVALID_TEXT),
+            Self::UntrustedEmail(_) => ApiError::new(Kind::Unauthenticated, UNTRUSTED_EMAIL_TEXT),
             Self::Several => ApiError::new(Kind::Unauthenticated, "several different Authorization headers"),
             Self::TooLong => ApiError::new(
                 Kind::Unauthenticated,

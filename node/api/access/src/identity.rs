@@ -17,6 +17,8 @@ const ROLES: [Role; 4] = [Role::Write, Role::Read, Role::Metrics, Role::Admin];
 pub(super) struct Identity {
     /// The subject of the JWT or certificate, for logs.
     pub(super) subject: String,
+    /// Whether grants by `email` were skipped because the JWT has no `email_verified`.
+    pub(super) has_untrusted_email: bool,
     /// For each of [`ROLES`], the union of all grants with that role.
     by_role: [Option<Arc<ActiveGrant>>; 4],
     first: Arc<ActiveGrant>,
@@ -41,6 +43,7 @@ impl Identity {
         let ends = grants.iter().filter_map(|grant| grant.expires);
         Ok(Self {
             subject: subject.to_owned(),
+            has_untrusted_email: false,
             until: ends.fold(until, Timestamp::min),
             by_role: ROLES.map(|role| {
                 let with_role: Vec<_> = grants.iter().filter(|grant| grant.roles.contains(&role)).collect();

@@ -24,6 +24,8 @@ const AHEAD_MAX: SignedDuration = SignedDuration::from_mins(10);
 /// The longest accepted lifetime of a token.
 const LIFETIME_MAX: SignedDuration = SignedDuration::from_hours(24);
 
+pub(super) const EMAIL: &str = "email";
+
 pub(crate) type Claims = Map<String, Value>;
 
 /// A token that is parsed but not verified.
@@ -177,12 +179,19 @@ pub(super) fn matches(proof: &JwtProof, issuer: &str, claims: &Claims) -> bool {
     proof.issuer == issuer && has_subject && proof.claims.iter().all(has_claim)
 }
 
-/// The values of a claim, which is a string, a boolean or a list. An unverified `email` has none: its user may have typed any.
-pub(super) fn texts<'c>(claims: &'c Claims, name: &str) -> impl Iterator<Item = &'c str> {
+/// Removes the claim `email` unless the issuer vouches for the address, because its user may have typed any. Returns whether
+/// [`IssuerSettings::trust_emails`] would have kept it.
+pub(super) fn remove_unverified_email(claims: &mut Claims, issuer: &IssuerSettings) -> bool {
+    let verified = claims.get("email_verified");
+    let is_unstated = verified.is_none();
     // Some providers send the boolean as a string.
-    let is_unverified = |verified: &Value| *verified != true && *verified != "true";
+    let is_trusted = verified.map_or(issuer.trust_emails, |verified| *verified == true || *verified == "true");
+    !is_trusted && claims.remove(EMAIL).is_some() && is_unstated
+}
+
+/// The values of a claim, which is a string, a boolean or a list.
+pub(super) fn texts<'c>(claims: &'c Claims, name: &str) -> impl Iterator<Item = &'c str> {
     let (one, list) = match claim(claims, name) {
-        _ if name == "email" && claims.get("email_verified").is_some_and(is_unverified) => (None, &[][..]),
         Some(Value::Array(list)) => (None, list.as_slice()),
         one => (one, &[][..]),
     };

@@ -111,7 +111,7 @@ impl Policy {
             by_digest: HashMap::new(),
             anonymous: None,
             by_claims: Vec::new(),
-            verifier: Verifier::new(issuers),
+            verifier: Verifier::new(issuers, &settings.grants),
             by_certificate: Vec::new(),
             certificates: Cache::new(CERTIFICATES_MAX),
             token_headers: Vec::new(),

@@ -5,15 +5,17 @@
 //!
 //! A token that cannot be verified now gets a retryable error, because exporters drop spans on 401.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use quick_cache::sync::Cache;
+use settings::Grant;
 
 use super::denial::Denial;
 use super::identity::Identity;
 use super::jwks::KeySet;
-use super::jwt::{Claims, Fault, LEEWAY, Signature, UnverifiedJwt};
+use super::jwt::{Claims, EMAIL, Fault, LEEWAY, Signature, UnverifiedJwt, remove_unverified_email};
 use super::keys::IssuerKeys;
 use super::policy::ActiveGrant;
 
@@ -23,6 +25,8 @@ const CACHED_MAX: usize = 4_096;
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) issuers: Vec<Arc<IssuerKeys>>,
+    /// The names of the issuers that have a grant which depends on the claim `email`.
+    email_issuers: HashSet<String>,
     verified: Cache<[u8; 32], Arc<VerifiedJwt>>,
 }
 
@@ -35,9 +39,12 @@ struct VerifiedJwt {
 }
 
 impl Verifier {
-    pub(super) fn new(issuers: Vec<Arc<IssuerKeys>>) -> Self {
+    pub(super) fn new(issuers: Vec<Arc<IssuerKeys>>, grants: &[Grant]) -> Self {
+        let by_email = grants.iter().filter(|grant| grant.uses_claim(EMAIL));
+        let proofs = by_email.filter_map(|grant| grant.jwt.as_ref());
         Self {
             issuers,
+            email_issuers: proofs.map(|proof| proof.issuer.clone()).collect(),
             verified: Cache::new(CACHED_MAX),
         }
     }
@@ -73,12 +80,21 @@ impl Verifier {
             Fault::Expired(end) => Denial::Expired(end),
         })?;
         let until = token.expires().saturating_add(LEEWAY).unwrap_or(Timestamp::MAX);
-        let claims = token.into_claims();
+        let mut claims = token.into_claims();
+        // This does not depend on the address, so a refusal does not reveal which addresses have a grant.
+        let has_untrusted_email =
+            remove_unverified_email(&mut claims, &issuer.settings) && self.email_issuers.contains(&issuer.name);
         let subject = claims
             .get("sub")
             .and_then(|subject| subject.as_str())
             .unwrap_or_default();
-        let identity = Arc::new(Identity::new(subject, grants(&issuer.name, &claims), until, now)?);
+        let grants = grants(&issuer.name, &claims);
+        if grants.is_empty() && has_untrusted_email {
+            return Err(Denial::UntrustedEmail(subject.to_owned()));
+        }
+        let mut identity = Identity::new(subject, grants, until, now)?;
+        identity.has_untrusted_email = has_untrusted_email;
+        let identity = Arc::new(identity);
         let verified = VerifiedJwt {
             identity: Arc::clone(&identity),
             issuer: Arc::clone(issuer),

@@ -273,6 +273,16 @@ impl AccessSettings {
 }
 
 impl Grant {
+    /// Whether this claim of a JWT decides who has the grant, or what the grant allows.
+    pub fn uses_claim(&self, name: &str) -> bool {
+        let reference = format!("{CLAIM_PREFIX}{name}");
+        let placeholder = format!("{{{reference}}}");
+        let mut templates = self.spans.iter().chain(self.resource.values());
+        self.jwt.as_ref().is_some_and(|jwt| jwt.claims.contains_key(name))
+            || self.tenants_from.as_ref() == Some(&reference)
+            || templates.any(|template| template.contains(&placeholder))
+    }
+
     fn check(&self, problems: &mut Problems, is_multitenant: bool) {
         if !is_name(&self.name) {
             problems.add("name", NAME_PROBLEM);

@@ -296,3 +296,51 @@ async fn grafana_forwards_its_users_identity() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_grant_by_email_needs_a_verified_address_or_a_trusted_issuer() {
+    let (issuer, folder) = (Issuer::start(None).await, tempfile::tempdir().unwrap());
+    let key = SigningKey::new("one");
+    issuer.publish(&[&key]);
+    let grants = [
+        "{name: a, jwt: {issuer: sso, claims: {email: shop}}, tenants: [shop], roles: [write]}",
+        "{name: a, jwt: {issuer: sso}, tenants_from: claim.email, roles: [write]}",
+        "{name: a, jwt: {issuer: sso}, tenants: [shop], roles: [write], resource: {owner: '{claim.email}'}}",
+        // The token has another grant, so it is authenticated and only lacks the role.
+        "{name: a, jwt: {issuer: sso, claims: {email: shop}}, tenants: [shop], roles: [write]},
+         {name: b, jwt: {issuer: sso}, tenants: [shop], roles: [read]}",
+    ];
+    for grants in grants {
+        for is_trusted in [false, true] {
+            let server = open(&format!(
+                "{{node: {{data_dir: {}}}, tenancy: {{multitenancy_enabled: true}}, access: {{grants: [{grants}],
+                    issuers: {{sso: {{audiences: [vivace], issuer: '{}', trust_emails: {is_trusted}}}}}}}}}",
+                folder.path().display(),
+                issuer.url
+            ))
+            .await;
+            for (verified, is_accepted) in [
+                (None, is_trusted),
+                (Some(json!(true)), true),
+                (Some(json!("true")), true),
+                (Some(json!(false)), false),
+                (Some(json!("false")), false),
+                (Some(json!(null)), false),
+                (Some(json!(1)), false),
+            ] {
+                let case = format!("{grants}, trusted: {is_trusted}, verified: {verified:?}");
+                let mut claims = issuer.claims(0);
+                claims["email"] = json!("shop");
+                if let Some(verified) = &verified {
+                    claims["email_verified"] = verified.clone();
+                }
+                let bearer = format!("Bearer {}", key.sign(&claims));
+                let headers = [("authorization", &*bearer), ("content-type", "application/json")];
+                let response = server.post(&headers, "{}").await;
+                assert_eq!(response.status() == 200, is_accepted, "{case}");
+                let names_setting = response.text().await.unwrap().contains("trust_emails");
+                assert_eq!(names_setting, !is_accepted && verified.is_none(), "{case}");
+            }
+        }
+    }
+}

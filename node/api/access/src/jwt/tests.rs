@@ -275,23 +275,6 @@ fn grants_match_on_subject_and_claims() {
 }
 
 #[test]
-fn an_unverified_email_names_nobody() {
-    for (verified, is_named) in [
-        (json!(true), true),
-        (json!("true"), true),
-        (json!(false), false),
-        (json!("false"), false),
-        (json!(null), false),
-    ] {
-        let claims = json!({"email": "a@example.org", "email_verified": verified});
-        let email = texts(claims.as_object().unwrap(), "email").next();
-        assert_eq!(email.is_some(), is_named, "{verified}");
-    }
-    let claims = json!({"email": "a@example.org"});
-    assert_eq!(texts(claims.as_object().unwrap(), "email").count(), 1);
-}
-
-#[test]
 fn json_in_a_string_of_the_claims_stays_text() {
     let claims = json!({"a": {"$serde_json::private::RawValue": "[]"}});
     let parsed = object(&URL_SAFE_NO_PAD.encode(claims.to_string()));

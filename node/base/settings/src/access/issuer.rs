@@ -38,6 +38,10 @@ section! {
         /// with this header is authenticated by it alone.
         #[serde(skip_serializing_if = "Option::is_none")]
         token_header: Option<String> = None,
+        /// Whether grants may use the claim `email` of a token that has no `email_verified`. Set it only if the issuer's users
+        /// cannot choose their own address. A token with `email_verified: false` is never trusted.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        trust_emails: bool = false,
         /// Lets people sign in to the web UI with this issuer. Absent: the UI only takes pasted tokens.
         #[serde(skip_serializing_if = "Option::is_none")]
         sign_in: Option<SignInSettings> = None,
