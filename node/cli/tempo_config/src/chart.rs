@@ -9,8 +9,9 @@
 use serde_json::{Value, json};
 
 use crate::input::{CONFIG, Input, OVERRIDES_FILE, add_overrides, normalized, tenant_path};
-use crate::keys::{Keys, Leaf, Outcome, below, join, leaves};
+use crate::keys::{Keys, Leaf, Outcome, below, join, leaves, name_of};
 use crate::retention::RETENTION_FLAG;
+use crate::storage::S3_ENDPOINT;
 use crate::template::{self, References};
 use crate::{Error, conversion, rate, yaml};
 
@@ -215,8 +216,16 @@ pub(crate) fn add_values(input: &mut Input, document: &Value, identity: Identity
                 .add_judged(leaf.path, Outcome::unsupported("belongs to another chart"));
             continue;
         };
-        let sets_retention = format!("{path}{}", leaf.value).contains(RETENTION_FLAG);
-        input.unread.has_retention |= sets_retention && path.contains("extraArgs");
+        if path.contains("extraArgs") {
+            // One chart takes flags as a list, and the other as a mapping, whose keys are escaped in a path.
+            let flags = format!(
+                "{}{}",
+                Vec::from_iter(path.split('.').map(name_of)).join("."),
+                leaf.value
+            );
+            input.unread.has_retention |= flags.contains(RETENTION_FLAG);
+            input.unread.has_endpoint |= flags.contains(S3_ENDPOINT);
+        }
         let structured_path = below(path, STRUCTURED_CONFIG).filter(|_| identity.may_be(Chart::Distributed));
         if let Some(rest) = structured_path.filter(|rest| !rest.is_empty()) {
             structured.push((normalized(rest), leaf));

@@ -1,6 +1,7 @@
 //! Finds Tempo's Helm release among manifests: Flux's HelmRelease, or Argo CD's Application or ApplicationSet.
 //!
-//! **Always holds:** a field that brings in values from elsewhere is named in [`Release::unread`].
+//! **Always holds:** a field that brings in values from elsewhere is named in [`Release::unread`]. If it names the one value
+//! that it replaces, that value becomes a placeholder.
 
 use serde_json::{Value, json};
 
@@ -187,6 +188,14 @@ impl Source<'_> {
                 }
             }
         }
+        let (list, path_field) = match self.tool {
+            Tool::Flux => ("spec.valuesFrom", "targetPath"),
+            Tool::Argo(_) => ("helm.fileParameters", "name"),
+        };
+        let entries = get(self.fields, list).and_then(Value::as_array).into_iter().flatten();
+        for path in entries.filter_map(|entry| plain_path(entry, path_field)) {
+            put(&mut values, path, json!(yaml::PLACEHOLDER));
+        }
         let chart = Chart::named(self.name).filter(|_| self.own_values.is_none());
         Ok(Release {
             values,
@@ -196,10 +205,15 @@ impl Source<'_> {
     }
 }
 
+/// The path of a value in this field, unless it has an index or an escape.
+fn plain_path<'a>(entry: &'a Value, field: &str) -> Option<&'a str> {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    text(entry, field).filter(|path| path.len() <= PATH_BYTES_MAX && path.chars().all(is_plain))
+}
+
 /// A parameter as Helm's `--set` reads it; `None` for one with a list, an index or an escape.
 fn typed(parameter: &Value) -> Option<(&str, Value)> {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
-    let name = text(parameter, "name").filter(|name| name.len() <= PATH_BYTES_MAX && name.chars().all(is_plain))?;
+    let name = plain_path(parameter, "name")?;
     let value = match &parameter["value"] {
         Value::String(text) if text.starts_with('{') => return None,
         Value::String(text) if parameter["forceString"] != true => match text.as_str() {

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::keys::{Keys, Outcome, below, join, leaves};
 use crate::retention::{RETENTION_FLAG, Unread};
+use crate::storage::S3_ENDPOINT;
 use crate::{Error, chart, gitops, rate, yaml};
 
 pub(crate) const CONFIG: &str = "the configuration";
@@ -103,6 +104,7 @@ pub(crate) fn read(config: &str, overrides: Option<&str>) -> Result<Input, Error
             only_mapping(&yaml::parse(text, "the ConfigMap's tempo.yaml")?)?,
         )?;
         overrides_text = overrides.or_else(|| embedded(&documents, &OVERRIDES_NAMES));
+        input.unread.has_endpoint = config.contains(S3_ENDPOINT);
         if config.contains(RETENTION_FLAG) {
             input.unread.has_retention = true;
             input.keys.add_judged(

@@ -92,7 +92,7 @@ pub fn translate(config: &str, overrides: Option<&str>, target: Option<Target>) 
     };
     let mut translator = Translator::new(input.keys, target.unwrap_or(usual_target), input.notes);
     server::translate(&mut translator);
-    storage::translate(&mut translator);
+    storage::translate(&mut translator, input.unread);
     remote_write::translate(&mut translator);
     let tenants = overrides::translate(&mut translator);
     retention::translate(&mut translator, &tenants, input.unread);

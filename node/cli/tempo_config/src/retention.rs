@@ -31,6 +31,8 @@ pub(crate) struct Unread {
     pub has_retention: bool,
     /// The file of per-tenant overrides, or values that may have any.
     pub has_overrides: bool,
+    /// A flag sets the S3 endpoint.
+    pub has_endpoint: bool,
 }
 
 pub(crate) fn translate(translator: &mut Translator, tenants: &Tenants, unread: Unread) {

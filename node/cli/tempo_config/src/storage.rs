@@ -3,7 +3,8 @@
 //! Tempo treats every folder below its prefix as a tenant: it writes an index into it, and may delete it as empty. Vivace
 //! therefore shares the bucket only if Tempo has a prefix. If Tempo uses the root, Vivace gets another bucket.
 //!
-//! **Always holds:** neither location contains the other, and a credential becomes the name of a file.
+//! **Always holds:** neither location contains the other, a credential becomes the name of a file, and the output means Amazon S3
+//! only if the input names Amazon's endpoint.
 
 use std::path::Path;
 
@@ -13,9 +14,12 @@ use crate::Target;
 use crate::conversion::{Conversion, public_url};
 use crate::draft::{Rule, Translator, secret_file};
 use crate::keys::Outcome;
+use crate::retention::Unread;
 use crate::yaml::{has_placeholder, is_empty};
 
 const BACKEND: &str = "storage.trace.backend";
+/// The key of the S3 endpoint, and the name of the flag that replaces it.
+pub(crate) const S3_ENDPOINT: &str = "storage.trace.s3.endpoint";
 /// Stands for a name that the input does not give.
 const UNKNOWN_NAME: &str = "replaceme";
 /// The longest name of a bucket or container in all three clouds.
@@ -39,7 +43,7 @@ const BACKENDS: [Backend; 3] = [
     Backend { name: "azure", storage_type: "Azure", bucket_key: "container_name", bucket_setting: "container" },
 ];
 
-pub(crate) fn translate(translator: &mut Translator) {
+pub(crate) fn translate(translator: &mut Translator, unread: Unread) {
     data_folder(translator);
     let name = translator
         .keys
@@ -48,7 +52,7 @@ pub(crate) fn translate(translator: &mut Translator) {
         .unwrap_or_else(|| json!("local"));
     let backend = BACKENDS.iter().find(|backend| name == backend.name);
     if let Some(backend) = backend {
-        bucket(translator, backend);
+        bucket(translator, backend, unread);
     } else if name == "local" {
         let outcome = translator.set("storage.type", json!("Filesystem"), "for one node only");
         translator.keys.judge(BACKEND, outcome);
@@ -88,7 +92,7 @@ fn data_folder(translator: &mut Translator) {
     }
 }
 
-fn bucket(translator: &mut Translator, backend: &Backend) {
+fn bucket(translator: &mut Translator, backend: &Backend, unread: Unread) {
     let bucket_key = format!("storage.trace.{}.{}", backend.name, backend.bucket_key);
     let prefix_key = format!("storage.trace.{}.prefix", backend.name);
     let tempo_bucket = translator.keys.text(&bucket_key).filter(|name| is_bucket_name(name));
@@ -132,7 +136,7 @@ fn bucket(translator: &mut Translator, backend: &Backend) {
         Outcome::translated("storage.prefix", "a folder outside Tempo's"),
     );
     match backend.name {
-        "s3" => s3(translator),
+        "s3" => s3(translator, unread),
         "azure" => azure(translator),
         _ => {}
     }
@@ -158,7 +162,7 @@ fn prefix_beside(tempo_prefix: &str) -> Option<&'static str> {
     free.next().filter(|_| !may_be_root)
 }
 
-fn s3(translator: &mut Translator) {
+fn s3(translator: &mut Translator, unread: Unread) {
     let key = |name: &str| format!("storage.trace.s3.{name}");
     copy_text(translator, "s3", "region", "region");
     if translator.keys.text(&key("sse.type")) == Some("SSE-KMS") {
@@ -167,11 +171,17 @@ fn s3(translator: &mut Translator) {
             .keys
             .judge(&key("sse.type"), Outcome::translated("storage.s3.kms_key_id", ""));
     }
-    if let Some(endpoint) = translator.keys.text(&key("endpoint")).map(str::to_owned) {
-        let outcome = s3_endpoint(translator, &endpoint, translator.keys.is_true(&key("insecure")));
-        translator.keys.judge(&key("endpoint"), outcome.clone());
-        translator.keys.judge(&key("insecure"), outcome);
+    let outcome = match translator.keys.text(S3_ENDPOINT).map(str::to_owned) {
+        _ if unread.has_endpoint => unknown_endpoint(translator, "is replaced by a flag"),
+        Some(endpoint) => s3_endpoint(translator, &endpoint, translator.keys.is_true(&key("insecure"))),
+        // Tempo does not start without an endpoint, so it gets one from a place that was not read.
+        None => unknown_endpoint(translator, "is not in the input"),
+    };
+    if !translator.keys.has(S3_ENDPOINT) {
+        translator.keys.add_judged(S3_ENDPOINT.to_owned(), outcome.clone());
     }
+    translator.keys.judge_rest(S3_ENDPOINT, &outcome);
+    translator.keys.judge(&key("insecure"), outcome);
     if translator.target == Target::Settings {
         let rule = Rule::new("tls_ca_path", "ca_file", Conversion::Text);
         translator.apply(&rule, "storage.trace.s3", "storage");
@@ -239,11 +249,15 @@ fn s3_endpoint(translator: &mut Translator, endpoint: &str, is_insecure: bool) -
             return Outcome::translated("storage.s3.endpoint", "");
         }
     }
+    unknown_endpoint(translator, "is not a plain host")
+}
+
+fn unknown_endpoint(translator: &mut Translator, cause: &str) -> Outcome {
     // Without an endpoint the node would send its spans to Amazon. The domain `invalid` never resolves.
     translator
         .draft
         .set("storage.s3.endpoint", json!(format!("https://{UNKNOWN_NAME}.invalid")));
-    let remark = format!("is not a plain host: write the URL in place of {UNKNOWN_NAME}.invalid");
+    let remark = format!("{cause}: write the URL in place of {UNKNOWN_NAME}.invalid");
     Outcome {
         setting: "storage.s3.endpoint".to_owned(),
         ..Outcome::unsupported(&remark)

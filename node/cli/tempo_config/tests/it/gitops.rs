@@ -110,3 +110,48 @@ fn there_must_be_one_release_of_tempo() {
     let both = [release("tempo"), release("tempo-distributed")].join("\n---\n");
     assert_eq!(translate(&both, None, None), Err(Error::SeveralReleases));
 }
+
+#[test]
+fn an_endpoint_that_is_not_known_never_means_amazon() {
+    let storage = |s3: Value| json!({"trace": {"backend": "s3", "s3": s3}});
+    let without = storage(json!({"bucket": "traces", "region": "us-east-1", "insecure": true}));
+    let amazon = storage(json!({"bucket": "traces", "endpoint": "s3.amazonaws.com"}));
+    let release = |storage: &Value, values_from: Value| {
+        let values = json!({"tempo": {"storage": storage}});
+        let spec = json!({"chart": {"spec": {"chart": "tempo"}}, "values": values, "valuesFrom": values_from});
+        manifest("HelmRelease", &spec)
+    };
+    let path = "tempo.storage.trace.s3.endpoint";
+    let flag = "-storage.trace.s3.endpoint=minio:9000";
+    let config = json!({"storage": amazon}).to_string();
+    let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"tempo.yaml": config}});
+    let template = "storage:\n  trace:\n    backend: s3\n    s3:\n      bucket: traces\n      {{- toYaml .Values.s3 | nindent 6 }}";
+    for text in [
+        release(&without, json!([{"kind": "Secret", "name": "bucket"}])),
+        release(&without, json!([{"name": "bucket", "targetPath": path}])),
+        release(&amazon, json!([{"name": "bucket", "targetPath": path}])),
+        argo(&json!({"valuesObject": {"tempo": {"storage": without}}, "valueFiles": ["bucket.yaml"]})),
+        argo(&json!({"valuesObject": {"tempo": {"storage": amazon}}, "fileParameters": [{"name": path}]})),
+        json!({"tempo": {"storage": amazon, "extraArgs": {"storage.trace.s3.endpoint": "minio:9000"}}}).to_string(),
+        json!({"storage": amazon, "global": {"extraArgs": [flag]}}).to_string(),
+        json!({"storage": without, "minio": {"enabled": true}}).to_string(),
+        json!({"config": template}).to_string(),
+        format!(
+            "{config_map}\n---\n{}",
+            manifest("StatefulSet", &json!({"args": [flag]}))
+        ),
+        json!({"storage": without}).to_string(),
+        json!({"storage": storage(json!({"bucket": "traces", "endpoint": ""}))}).to_string(),
+        json!({"storage": storage(json!({"bucket": "traces", "endpoint": null}))}).to_string(),
+        json!({"storage": storage(json!({"bucket": "traces", "endpoint": {"secret": "bucket"}}))}).to_string(),
+    ] {
+        let Translated { settings, report, .. } = translated(&text, None);
+        let endpoint = settings.storage.s3.unwrap().endpoint;
+        assert_eq!(endpoint.as_deref(), Some("https://replaceme.invalid"), "{text}");
+        let unsupported = keys_with(&report, Verdict::Unsupported);
+        assert!(unsupported.iter().any(|key| key.contains("s3.endpoint")), "{text}");
+    }
+    let only_keys_elsewhere = json!([{"name": "keys", "targetPath": "tempo.storage.trace.s3.secret_key"}]);
+    let known = translated(&release(&amazon, only_keys_elsewhere), None);
+    assert_eq!(known.settings.storage.s3.unwrap().endpoint, None);
+}
