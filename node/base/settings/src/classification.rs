@@ -114,9 +114,9 @@ impl Classification {
     }
 
     fn parse(text: &str, tenant: &str) -> Result<Self, String> {
-        let top: Section = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+        let top: Section = crate::yaml::from_str(text)?;
         if top.is_empty() {
-            return serde_saphyr::from_str(text).map_err(|error| error.to_string());
+            return crate::yaml::from_str(text);
         }
         top.into_classification(tenant)
             .ok_or_else(|| format!("has no classification for tenant {tenant}"))

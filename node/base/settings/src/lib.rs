@@ -46,6 +46,7 @@ pub mod span_metrics;
 mod start;
 pub mod storage;
 mod warnings;
+mod yaml;
 
 pub use access::{
     AccessMode, AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role, SignInSettings, TokenDigest,

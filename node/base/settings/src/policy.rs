@@ -149,7 +149,7 @@ impl Emptied {
                 tenants: None,
             })
         }
-        let file = serde_saphyr::from_str::<Option<File>>(text).ok().flatten();
+        let file = crate::yaml::from_str::<Option<File>>(text).ok().flatten();
         let Sections { defaults, tenants } = file.and_then(|file| file.limits).unwrap_or_default();
         let tenants = tenants
             .into_iter()

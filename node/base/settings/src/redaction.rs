@@ -136,8 +136,7 @@ pub fn read(path: &Path, tenant: &str) -> Result<Vec<RedactRule>, SettingsError>
         let field = path.display().to_string();
         SettingsError::Invalid(vec![Problem { field, message }])
     };
-    let top: Section =
-        serde_saphyr::from_str(&crate::file::read_text(path)?).map_err(|error| invalid(error.to_string()))?;
+    let top: Section = crate::yaml::from_str(&crate::file::read_text(path)?).map_err(invalid)?;
     let (rules, mut problems) = (top.rules(tenant), Problems::default());
     if rules.is_empty() {
         return Err(invalid(format!("has no rule of redact for tenant {tenant}")));

@@ -77,7 +77,7 @@ impl RetentionRules {
     }
 
     fn parse(text: &str, tenant: &str) -> Result<Self, String> {
-        let mut top: Box<Section> = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+        let mut top: Box<Section> = crate::yaml::from_str(text)?;
         let mut sections = vec![top.spec.take().and_then(|spec| spec.retention)];
         if let Some(LimitSections { defaults, tenants }) = top.limits.take() {
             sections.extend([defaults, tenants.and_then(|mut tenants| tenants.remove(tenant)?)]);

@@ -54,8 +54,7 @@ fn with_emptied_fields(text: &str, mut settings: NodeSettings) -> Result<NodeSet
 fn read_part(text: &str, only: Option<&str>, seen: &mut Vec<String>) -> Result<NodeSettings, Problem> {
     let part = Part { only, seen };
     let mut field = String::new();
-    let options = serde_saphyr::options! { with_snippet: false };
-    let read = serde_saphyr::with_deserializer_from_str_with_options(text, options, |yaml| {
+    let read = serde_saphyr::with_deserializer_from_str_with_options(text, crate::yaml::options(), |yaml| {
         let mut track = serde_path_to_error::Track::new();
         let read = part.deserialize(serde_path_to_error::Deserializer::new(yaml, &mut track));
         field = track.path().to_string();

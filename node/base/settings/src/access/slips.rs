@@ -48,8 +48,7 @@ struct Written {
 
 /// Marks the fields of `grants` that have no value in the `text` from which they were read.
 pub(crate) fn mark_emptied(text: &str, grants: &mut [Grant]) -> Result<(), String> {
-    let options = serde_saphyr::options! { with_snippet: false };
-    let file: Written = serde_saphyr::from_str_with_options(text, options).map_err(|error| error.to_string())?;
+    let file: Written = crate::yaml::from_str(text)?;
     let (text, pair) = (|| NO_VALUE.to_owned(), || (NO_VALUE.to_owned(), NO_VALUE.to_owned()));
     for (grant, written) in grants.iter_mut().zip(file.access.unwrap_or_default().grants) {
         if grant.roles.contains(&Role::Read) {
@@ -75,7 +74,7 @@ pub fn is_emptied(text: &str) -> bool {
         #[serde(default)]
         access: IsNull,
     }
-    serde_saphyr::from_str::<File>(text).is_ok_and(|file| file.access.0)
+    crate::yaml::from_str::<File>(text).is_ok_and(|file| file.access.0)
 }
 
 /// Whether a text has `{Claim.a}`, `{claims.a}` or `{ claim.a }`, which would be taken literally.
