@@ -229,13 +229,13 @@ async fn connection<I, S, F, B>(
     let service = service_fn(|mut request: Request<Incoming>| {
         let open = requests.begin();
         let excess = std::mem::take(&mut *requests.excess.lock());
-        let foreign = gate.as_ref().and_then(|gate| gate.pass(&request));
-        let refused = match is_refused {
-            true => Some(tls::refuse_plaintext(&request)),
-            false => foreign
-                .or_else(|| too_large(&request))
-                .or_else(|| long_query::restore(&mut request, &excess)),
+        let at_gate = match &gate {
+            Some(gate) => gate.pass(&request, is_refused),
+            None => is_refused.then(|| plaintext::refusal(&request, &tls::plaintext_error(&request))),
         };
+        let refused = at_gate
+            .or_else(|| too_large(&request))
+            .or_else(|| long_query::restore(&mut request, &excess));
         let is_http2 = request.version() == Version::HTTP_2;
         let mut is_last = expires.is_some_and(|expires| Instant::now() >= expires);
         if is_last && is_http2 {

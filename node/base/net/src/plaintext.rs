@@ -1,4 +1,5 @@
-//! Requests without TLS: counts them, and refuses foreign host names on loopback, against DNS rebinding.
+//! Requests without TLS: counts them, and refuses them if the port requires TLS. On loopback it also refuses foreign host names,
+//! against DNS rebinding.
 //!
 //! A web page can point its own host name at 127.0.0.1, and its browser then lets it read the answers. Such a request still has
 //! the page's name in `Host`. No page controls an IP address or `localhost`, and over TLS the certificate fails for its name.
@@ -9,14 +10,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::HOST;
 use http::uri::Authority;
-use http::{Request, Response};
+use http::{HeaderMap, Method, Request, Response};
 
-use crate::{grpc, otlp_response, text_response};
+use crate::{grpc, otlp_response, text_response, tls};
 use api_error::{ApiError, Kind};
 use telemetry::metrics::Count;
 
-const FOREIGN_NAME: &str =
-    "this node serves only IP addresses and localhost without a token: name this host in listen.allowed_hosts";
 /// The ends of the paths of readiness and liveness probes.
 const PROBES: [&str; 4] = [
     "/ready",
@@ -34,7 +33,11 @@ pub struct PlaintextGate {
     pub allowed_hosts: Arc<[String]>,
     /// Whether the port serves foreign names too. Called only for a request that has one.
     pub serves_any_name: Arc<dyn Fn() -> bool + Send + Sync>,
+    pub on_refusal: RefusalObserver,
 }
+
+/// Called with the method and the headers of each request that a gate refuses.
+pub type RefusalObserver = Arc<dyn Fn(&Method, &HeaderMap, &ApiError) + Send + Sync>;
 
 impl std::fmt::Debug for PlaintextGate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -46,12 +49,19 @@ impl std::fmt::Debug for PlaintextGate {
 
 impl PlaintextGate {
     /// Counts a request, and returns its refusal if it has one.
-    pub(crate) fn pass<B>(&self, request: &Request<B>) -> Option<Response<Bytes>> {
+    pub(crate) fn pass<B>(&self, request: &Request<B>, requires_tls: bool) -> Option<Response<Bytes>> {
         if !PROBES.iter().any(|probe| request.uri().path().ends_with(probe)) {
             self.requests.inc();
         }
-        let is_served = has_own_name(request, &self.allowed_hosts) || (self.serves_any_name)();
-        (!is_served).then(|| refuse_foreign_name(request))
+        let error = if requires_tls {
+            tls::plaintext_error(request)
+        } else if has_own_name(request, &self.allowed_hosts) || (self.serves_any_name)() {
+            return None;
+        } else {
+            foreign_name_error(request)
+        };
+        (self.on_refusal)(request.method(), request.headers(), &error);
+        Some(refusal(request, &error))
     }
 }
 
@@ -85,14 +95,24 @@ fn is_own(authority: &str, allowed: &[String]) -> bool {
 
 /// Logs a request that lacks [`has_own_name`], and returns the response to it.
 pub fn refuse_foreign_name<B>(request: &Request<B>) -> Response<Bytes> {
+    refusal(request, &foreign_name_error(request))
+}
+
+fn foreign_name_error<B>(request: &Request<B>) -> ApiError {
     let in_header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-    let host = request.uri().host().or(in_header).unwrap_or_default();
+    let authority = in_header.and_then(|text| text.parse::<Authority>().ok());
+    let host = request.uri().host().or(authority.as_ref().map(Authority::host));
+    let host = host.unwrap_or_default();
     let host = host.get(..255).unwrap_or(host);
     tracing::warn!(
         host,
         "a request was refused, because listen.allowed_hosts lacks its host name"
     );
-    refusal(request, &ApiError::new(Kind::Forbidden, FOREIGN_NAME))
+    let message = format!(
+        "this node serves only IP addresses and localhost without a token: if {host:?} is your name for it, add that name to \
+         listen.allowed_hosts"
+    );
+    ApiError::new(Kind::Forbidden, message)
 }
 
 /// An error in the protocol of the request, for a refusal before it is routed.

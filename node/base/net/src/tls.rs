@@ -15,8 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Request, Response};
+use http::Request;
 use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use settings::ClientTlsSettings;
@@ -31,7 +30,7 @@ use crate::certificates::expiry::{CertificateFile, Usage};
 use crate::certificates::{FromFiles, TlsError, authorities, identity};
 use crate::client_identity::ClientCertificate;
 use crate::grpc;
-use crate::plaintext::{self, PlaintextGate};
+use crate::plaintext::PlaintextGate;
 use api_error::{ApiError, Kind};
 
 /// The first byte of a TLS connection: the record type of a handshake.
@@ -179,12 +178,12 @@ fn build(settings: &ClientTlsSettings, [certificate, key, ca]: &[Vec<u8>; 3]) ->
     Ok(Arc::new(config))
 }
 
-/// The response to a plaintext request on a port that requires TLS. Over gRPC it is retryable, so a user who corrects
+/// The error for a plaintext request on a port that requires TLS. Over gRPC it is retryable, so a user who corrects
 /// the address in time loses no spans.
-pub(super) fn refuse_plaintext<B>(request: &Request<B>) -> Response<Bytes> {
+pub(super) fn plaintext_error<B>(request: &Request<B>) -> ApiError {
     let kind = match grpc::is_call(request.headers()) {
         true => Kind::Unavailable,
         false => Kind::Rejected,
     };
-    plaintext::refusal(request, &ApiError::new(kind, "this port speaks TLS: use https"))
+    ApiError::new(kind, "this port speaks TLS: use https")
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::origin::{ORIGINS_MAX, is_origin_pattern};
-use crate::problem::Problems;
+use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
 use crate::section::{named, section};
 
@@ -183,14 +183,27 @@ impl ListenSettings {
         problems.at_least("request_bytes_max", self.request_bytes_max, ByteSize::kib(1));
         check_origins(problems, "allowed_origins", &self.allowed_origins);
         problems.names_at_most("allowed_hosts", self.allowed_hosts.len(), HOSTS_MAX, "names");
-        for (index, name) in self.allowed_hosts.iter().enumerate() {
-            let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-            if name.is_empty() || !name.bytes().all(is_plain) {
-                let message = "must be a host name without a scheme, a port or *, such as traces.example";
-                problems.add(&format!("allowed_hosts.{index}"), message);
-            }
-        }
     }
+
+    /// The entries of `allowed_hosts` that equal no client's host name. They allow nothing, so a node starts with them.
+    pub fn unusable_hosts(&self) -> Vec<Problem> {
+        let entries = self.allowed_hosts.iter().enumerate();
+        let unusable = entries.filter(|(_, name)| !is_host_name(name));
+        Vec::from_iter(unusable.map(|(index, _)| Problem {
+            field: format!("listen.allowed_hosts.{index}"),
+            message: "can never match: write one whole host name, such as traces.example, without a scheme, a port, a * or a \
+                      leading dot"
+                .to_owned(),
+        }))
+    }
+}
+
+/// Whether DNS allows this name. Underscores count too, because the names of containers have them.
+fn is_host_name(name: &str) -> bool {
+    let name = name.trim_end_matches('.');
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_plain);
+    name.len() <= 253 && name.split('.').all(is_label)
 }
 
 impl TenancySettings {

@@ -18,7 +18,7 @@ static VARIABLE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{[A-Z][A-Z0-
 impl NodeSettings {
     /// The warnings for valid settings.
     pub fn warnings(&self) -> Vec<Problem> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.listen.unusable_hosts();
         let mut warn = |field: String, message: &str| {
             let message = message.to_owned();
             warnings.push(Problem { field, message });

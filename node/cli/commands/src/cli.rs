@@ -174,6 +174,11 @@ impl ServeArgs {
         if !self.rules_checked {
             problems.extend(redaction::refusals(&settings));
         }
+        if self.check_config {
+            // A node starts in spite of these problems, and reports them at `/status`.
+            problems.extend(settings.listen.unusable_hosts());
+            problems.extend(key_file_problem(&settings));
+        }
         // The flag is no `mode: open`, so one that is left behind opens no store that has required tokens.
         problems.extend(settings.missing_access().filter(|_| !self.open));
         match problems.is_empty() {
@@ -256,6 +261,15 @@ fn problems(settings: &NodeSettings) -> Result<Vec<Problem>, SettingsError> {
         });
     }
     Ok(problems)
+}
+
+/// A key file that cannot be read is no problem here, because the check may run on a machine without the secret.
+fn key_file_problem(settings: &NodeSettings) -> Option<Problem> {
+    let text = settings::read_text(settings.limits.redact_key_file.as_ref()?).ok()?;
+    redaction::Keys::parse(&text).err().map(|message| Problem {
+        field: "limits.redact_key_file".to_owned(),
+        message,
+    })
 }
 
 #[cfg(test)]

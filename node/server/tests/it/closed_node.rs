@@ -42,6 +42,42 @@ query: {{jaeger: {{address: 0, grpc: 0}}}}"
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sender_with_a_foreign_name_is_listed_in_its_own_tenants_status() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = "listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0'}
+receivers: {zipkin: {address: 0}, jaeger: {grpc: 0, http: 0}, xray: {tcp: 0}}
+tenancy: {multitenancy_enabled: true}";
+    let node = start_with(folder.path(), settings).await;
+    let client = reqwest::Client::new();
+    let refusals_of = async |tenant: &str| {
+        let request = client.get(format!("http://{}/api/status/ingest", node.http));
+        let page = request.header("x-scope-orgid", tenant).send().await.unwrap();
+        serde_json::from_str::<serde_json::Value>(&page.text().await.unwrap()).unwrap()["refused"].take()
+    };
+    let receivers = node.addresses.values().filter(|address| **address != node.http);
+    let mut count = 0;
+    for address in receivers {
+        let request = client
+            .post(format!("http://{address}/"))
+            .header("x-scope-orgid", "shop");
+        let response = request
+            .header("host", "host.docker.internal:4318")
+            .send()
+            .await
+            .unwrap();
+        assert_eq!(response.status(), 403);
+        count += 1;
+        let refusal = refusals_of("shop").await[0].take();
+        assert_eq!(refusal["count"], count, "{address}");
+        let message = refusal["message"].as_str().unwrap();
+        assert!(message.contains(r#""host.docker.internal""#), "{message}");
+    }
+    assert_eq!(count, 6);
+    assert_eq!(refusals_of("bank").await, serde_json::json!([]));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_port_serves_any_name_beyond_loopback_or_behind_tokens() {
     for (ip, mode, expected) in [
         ("0.0.0.0", "open", [200, 200]),

@@ -1,13 +1,14 @@
-//! Which host names each client port serves in plain text, and its counter of such requests ([`net::plaintext`]).
+//! Which host names each client port serves in plain text, and how it counts and reports such requests ([`net::plaintext`]).
 
 use std::sync::Arc;
 
+use http::Method;
 use settings::Role;
 use settings::listen::is_loopback;
 
 use context::NodeContext;
 use net::Listener;
-use net::plaintext::PlaintextGate;
+use net::plaintext::{PlaintextGate, RefusalObserver};
 use telemetry::metrics::PortLabels;
 
 /// The roles that the requests of a receiver's port need.
@@ -28,5 +29,28 @@ pub fn gated(listener: Listener, context: &NodeContext, name: &'static str, role
         requests: requests.clone(),
         allowed_hosts: context.settings.listen.allowed_hosts.as_slice().into(),
         serves_any_name: Arc::new(move || is_exposed || access.needs_credential(roles)),
+        on_refusal: recorder_of_refusals(context, roles),
+    })
+}
+
+/// Lists a refused sender in its tenant's `/api/status/ingest`.
+fn recorder_of_refusals(context: &NodeContext, roles: &'static [Role]) -> RefusalObserver {
+    let access = Arc::clone(&context.access);
+    let tenancy = Arc::clone(&context.tenancy);
+    let metrics = Arc::clone(&context.metrics);
+    let clock = Arc::clone(&context.clock);
+    Arc::new(move |method, headers, error| {
+        // Zipkin's port serves queries too, and they all use GET.
+        if !roles.contains(&Role::Write) || method == Method::GET {
+            return;
+        }
+        metrics.count_refused(error.kind);
+        // No credential has been checked yet, so the header counts only if any sender may name any tenant.
+        let is_header_trusted = !tenancy.is_multitenant() || !access.needs_credential(SENDING);
+        if is_header_trusted && let Ok(tenant) = tenancy.of_write(headers) {
+            metrics
+                .ingest_stats
+                .refuse(&tenant, error, clock.unix_nanos() / 1_000_000);
+        }
     })
 }

@@ -21,6 +21,30 @@ fn the_example_is_the_defaults() {
 }
 
 #[test]
+fn every_number_and_boolean_may_be_in_quotes() {
+    fn quote(value: &mut serde_json::Value) {
+        use serde_json::Value;
+        match value {
+            Value::Bool(_) | Value::Number(_) => *value = Value::String(value.to_string()),
+            Value::Array(items) => items.iter_mut().for_each(quote),
+            Value::Object(members) => members.values_mut().for_each(quote),
+            Value::Null | Value::String(_) => {}
+        }
+    }
+    let with_optional_sections =
+        "{tenancy: {multitenancy_enabled: true}, receivers: {zipkin: {address: 9411}, xray: {rate: 0.5}},
+        limits: {tenants: {shop: {thin_after: 1d, keep_percent: 2.5, links_max: 7}}},
+        access: {grants: [{name: all, anonymous: true, tenants: [shop], roles: [read]}]}}";
+    for text in [EXAMPLE, with_optional_sections] {
+        let settings = parse(text).unwrap();
+        let mut tree = serde_json::to_value(&settings).unwrap();
+        quote(&mut tree);
+        assert_eq!(parse(&tree.to_string()).unwrap(), settings);
+    }
+    assert!(problems("shards: {count: 'four'}").starts_with("shards.count"));
+}
+
+#[test]
 fn the_example_names_every_field() {
     // Optional fields are commented out in the example; all others must be listed with their defaults.
     for line in NodeSettings::default().to_yaml().lines() {
@@ -506,4 +530,35 @@ fn a_classification_refuses_an_unknown_status_code() {
     };
     assert_eq!(with_code("404"), "valid");
     assert!(with_code("teapot").contains("classification.failure_codes"));
+}
+
+#[test]
+fn a_host_name_that_can_never_match_gets_a_warning() {
+    let too_long = format!("{}.example", "a".repeat(64));
+    for (name, is_usable) in [
+        ("traces.example", true),
+        ("Traces.Example.", true),
+        ("otel_collector", true),
+        ("xn--bcher-kva.example", true),
+        (".tailnet.example", false),
+        ("*.tailnet.example", false),
+        ("*", false),
+        ("traces..example", false),
+        (".", false),
+        ("", false),
+        ("traces.example:4318", false),
+        ("http://traces.example", false),
+        ("traces.example/", false),
+        ("a.example, b.example", false),
+        ("bücher.example", false),
+        (&too_long, false),
+    ] {
+        let settings = parse(&format!("listen: {{allowed_hosts: [proxy, '{name}']}}")).unwrap();
+        let fields = Vec::from_iter(settings.warnings().into_iter().map(|warning| warning.field));
+        assert_eq!(
+            fields,
+            Vec::from_iter((!is_usable).then_some("listen.allowed_hosts.1")),
+            "{name}"
+        );
+    }
 }
