@@ -1,6 +1,5 @@
 //! The nodes' settings for the ports of Jaeger, Zipkin and X-Ray, and their validation.
 
-use crds::cluster::access::AccessMode;
 use settings::NodeSettings;
 use settings::receivers::{ListenAddress, Port};
 

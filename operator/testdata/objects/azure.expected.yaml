@@ -63,6 +63,7 @@ data:
         client_id: 01234567-89ab-cdef-0123-456789abcdef
         container: traces
       prefix: tracing/main
+      read_cache: 15GiB
       type: Azure
     tenancy:
       multitenancy_enabled: true
@@ -514,6 +515,8 @@ spec:
               fieldPath: metadata.name
         - name: VIVACE_ADVERTISE
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
+        - name: VIVACE_RULES_CHECKED
+          value: "true"
         image: registry.example.com/vivace/vivace:0.6.1
         imagePullPolicy: IfNotPresent
         lifecycle:

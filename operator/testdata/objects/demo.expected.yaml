@@ -421,7 +421,9 @@ spec:
       - args:
         - serve
         - --config=/etc/vivace/config/node.yaml
-        env: []
+        env:
+        - name: VIVACE_RULES_CHECKED
+          value: "true"
         image: registry.example.com/vivace/vivace:0.6.1
         imagePullPolicy: IfNotPresent
         lifecycle:

@@ -54,6 +54,7 @@ data:
       data_dir: /var/lib/vivace
     storage:
       prefix: tracing/main
+      read_cache: 10GiB
       s3:
         access_key_id_file: /etc/vivace/credentials/access_key_id
         allow_http: false
@@ -440,6 +441,8 @@ spec:
               fieldPath: metadata.name
         - name: VIVACE_ADVERTISE
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
+        - name: VIVACE_RULES_CHECKED
+          value: "true"
         image: registry.example.com/vivace/vivace:0.6.1
         imagePullPolicy: IfNotPresent
         lifecycle:

@@ -40,6 +40,7 @@ data:
         bucket: traces
         service_account_file: /etc/vivace/credentials/key.json
       prefix: tracing/main
+      read_cache: 10GiB
       type: GCS
     wal:
       quota_bytes: 12287MiB
@@ -488,6 +489,8 @@ spec:
               fieldPath: metadata.name
         - name: VIVACE_ADVERTISE
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
+        - name: VIVACE_RULES_CHECKED
+          value: "true"
         - name: SSL_CERT_FILE
           value: /etc/vivace/storage-ca/ca.crt
         - name: SSL_CERT_DIR

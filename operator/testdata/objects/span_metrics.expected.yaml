@@ -80,7 +80,6 @@ data:
         sigv4:
           region: eu-west-1
         url: https://aps.eu-west-1.amazonaws.com/workspaces/ws-1/api/v1/remote_write
-      tenant_label: tenant
       tenants:
         acme:
           processors:
@@ -102,6 +101,7 @@ data:
           remote_write: []
     storage:
       prefix: tracing/main
+      read_cache: 10GiB
       s3:
         access_key_id_file: /etc/vivace/credentials/access_key_id
         allow_http: true
@@ -565,6 +565,8 @@ spec:
               fieldPath: metadata.name
         - name: VIVACE_ADVERTISE
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
+        - name: VIVACE_RULES_CHECKED
+          value: "true"
         image: registry.example.com/vivace/vivace:0.6.1
         imagePullPolicy: IfNotPresent
         lifecycle:

@@ -66,6 +66,7 @@ data:
       data_dir: /var/lib/vivace
     storage:
       prefix: traces/main
+      read_cache: 25GiB
       s3:
         allow_http: false
         bucket: traces
@@ -542,6 +543,8 @@ spec:
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
         - name: VIVACE_ZONE
           value: eu-west-1a
+        - name: VIVACE_RULES_CHECKED
+          value: "true"
         - name: AWS_ROLE_ARN
           value: arn:aws:iam::123456789012:role/traces
         - name: AWS_WEB_IDENTITY_TOKEN_FILE
@@ -768,6 +771,8 @@ spec:
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
         - name: VIVACE_ZONE
           value: eu-west-1b
+        - name: VIVACE_RULES_CHECKED
+          value: "true"
         - name: AWS_ROLE_ARN
           value: arn:aws:iam::123456789012:role/traces
         - name: AWS_WEB_IDENTITY_TOKEN_FILE
@@ -994,6 +999,8 @@ spec:
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
         - name: VIVACE_ZONE
           value: eu-west-1c
+        - name: VIVACE_RULES_CHECKED
+          value: "true"
         - name: AWS_ROLE_ARN
           value: arn:aws:iam::123456789012:role/traces
         - name: AWS_WEB_IDENTITY_TOKEN_FILE

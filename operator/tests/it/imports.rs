@@ -22,7 +22,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("cluster", "names quantity"),
     ("ownership", "cluster names"),
     ("ledger", "cluster names token"),
-    ("objects", "cluster ledger names token version"),
+    ("objects", "cluster ledger names token"),
     ("admin", "names objects token"),
     ("grafana_client", "api cluster objects"),
     ("context", "cluster objects"),

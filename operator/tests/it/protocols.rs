@@ -88,8 +88,9 @@ fn a_protocol_opens_its_ports_everywhere_and_udp_stays_inside_kubernetes() {
 fn ports_that_would_collide_or_bypass_the_policy_are_refused() {
     let zipkin = "receivers: {zipkin: {enabled: true}}, query: {zipkin: {enabled: true}}, \
                   exposure: {networkPolicy: {queryFrom: [{podSelector: {}}]}}";
+    let open_zipkin = format!("{zipkin}, auth: {{access: {{mode: Open}}}}");
     for (spec, field) in [
-        (zipkin, "spec.query.zipkin.enabled"),
+        (open_zipkin.as_str(), "spec.query.zipkin.enabled"),
         (
             "receivers: {zipkin: {enabled: true}, otlp: {http: {port: 9411}}}",
             "spec.receivers.otlp.http.port",
@@ -107,6 +108,6 @@ fn ports_that_would_collide_or_bypass_the_policy_are_refused() {
         let problems = format!("{:?}", validate(&input.cluster, &input.lookups, &environment()).err());
         assert!(problems.contains(field), "{spec}: {problems}");
     }
-    let protected = validated(&cluster(&format!("{zipkin}, auth: {{access: {{mode: Required}}}}")));
+    let protected = validated(&cluster(zipkin));
     assert!(protected.settings.query.zipkin.is_some());
 }
