@@ -517,7 +517,7 @@ paths:
       operationId: tryRetention
       summary: The effect that rules would have on the newest blocks; changes nothing
       parameters: [*tenant]
-      requestBody: {description: "The rules `keep`, `keep_percent` and `erase`, as in the settings.", required: true, content: *json}
+      requestBody: {description: "The fields `keep`, `keepPercent`, `thinAfter`, `retention`, `classification` and `erase`, with values as in the settings. An absent field has the tenant's value in effect; with `inherit` set to `cluster` or `builtIn`, it has that default.", required: true, content: *json}
       responses: &plain
         "200": {description: Text., content: {text/plain: {}}}
         default: *error

@@ -207,6 +207,7 @@ limits:
     metrics_series_max: 10000
     exemplars_max: 100
   # suspended_tenants: [acme] # their senders get 503 and retry
+  # delete_tenants: {acme: 2026-01-09T14:30:00Z} # deletes all blocks that were stored until this time, without a grace period
   # tenant_holders: {acme: team/acme} # written by the operator
   tenants: {}
   # tenants:

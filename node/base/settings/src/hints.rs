@@ -4,7 +4,9 @@ const RETENTION: &str = "to keep traces for 30 days, set limits.defaults.retenti
 
 /// The reader's `message` about `field`, with a remedy if one is known.
 pub(crate) fn explained(field: &str, message: &str) -> String {
-    let remedy = if message.starts_with("expected mapping start") {
+    let remedy = if field.starts_with("limits.delete_tenants") {
+        Some("set a tenant id and the current time, such as delete_tenants: {shop: 2027-01-09T14:30:00Z}")
+    } else if message.starts_with("expected mapping start") {
         Some(for_value_of_section(field))
     } else if message.starts_with("unknown field") {
         for_unknown_field(field)
@@ -57,6 +59,13 @@ mod tests {
             ("listen: {http: 3200}", "0.0.0.0:3200"),
             ("cluster: {join: node1}", "write a list"),
             ("limits: {defaults: {keep: [{ status = error }]}}", "single quotes"),
+            ("limits: {delete_tenants: [shop]}", "and the current time"),
+            ("limits: {delete_tenants: {shop: true}}", "and the current time"),
+            ("limits: {delete_tenants: {shop: 2027-01-09}}", "and the current time"),
+            (
+                "limits: {delete_tenants: {shop: 2027-01-09T14:30:00}}",
+                "and the current time",
+            ),
             ("multitenancy_enabled: true", "set tenancy.multitenancy_enabled"),
         ] {
             let message = crate::parse(text).unwrap_err().to_string();

@@ -60,8 +60,7 @@ section! {
         /// Blocks that one run may drop, or a fifth of all if that is more; the rest waits for the next run.
         drops_per_run_max: u32 = 1_000,
         /// Grace period after a retention was shortened, and the delay before more than a fifth of a tenant's blocks is
-        /// deleted at once; `/status` reports both. 0: no delay. Does not apply to a tenant's own retention of one hour,
-        /// which is how a tenant is deleted.
+        /// deleted at once; `/status` reports both. 0: no delay. It does not apply to `limits.delete_tenants`.
         large_drop_wait: Period = Period::hours(24),
         /// An object that no catalog record names is deleted when it is older than this. A value below 13h acts as
         /// 13h, and `/status` says so.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::classification::Classification;
@@ -163,6 +164,12 @@ section! {
         /// Tenants whose rules are not known. Their senders get 503 and retry, and their stored spans stay readable.
         #[serde(skip_serializing_if = "is_unset")]
         suspended_tenants: Vec<String> = Vec::new(),
+        /// Deletes tenants, without a grace period. Each entry has a tenant id and the current time, such as
+        /// `shop: 2027-01-09T14:30:00Z`. All blocks that were stored until that time are deleted, and later blocks stay. A time
+        /// that is more than ten minutes in the future deletes nothing.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        #[schemars(with = "BTreeMap<String, String>")]
+        delete_tenants: BTreeMap<String, Timestamp> = BTreeMap::new(),
         /// A name for the holder of each tenant, which is stored with its policy and reported by the admin API.
         /// The operator recognises a TracingTenant by it after a rebuild.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -244,6 +251,11 @@ impl LimitSettings {
         }
         if let Some(max) = self.retention_bytes_max {
             problems.at("limits", |problems| problems.not_zero("retention_bytes_max", max.0));
+        }
+        for tenant in self.delete_tenants.keys() {
+            problems.at(format!("limits.delete_tenants.{tenant}"), |problems| {
+                check_tenant_id(problems, tenant);
+            });
         }
         for (tenant, patch) in &self.tenants {
             problems.at(format!("limits.tenants.{tenant}"), |problems| {
@@ -346,7 +358,7 @@ impl Limits {
     }
 
     /// A line that names one trace is no choice of what stays: adding it must not delete the others.
-    pub(crate) fn says_what_stays(&self) -> bool {
+    pub fn says_what_stays(&self) -> bool {
         self.keep_percent.is_some() || !self.keep.iter().all(|query| crate::retention_rules::is_pin(query))
     }
 

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
+use crate::classification::Classification;
 use crate::redaction::inherit;
 use crate::{ByteSize, LimitSettings, Limits, LimitsPatch, Period, RedactRule};
 
@@ -34,6 +35,9 @@ pub struct Policy {
     /// Whether spans that `erase` matches may still be stored.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_erasing: bool,
+    /// Whether the scope has its own `classification`, on which the matches of `keep` and `erase` may depend.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_classification: bool,
     /// From `limits.tenant_holders`. An entry of the tenant without a holder ends the stored one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder: Option<String>,
@@ -50,6 +54,7 @@ impl Policy {
                 keep_percent: own.keep_percent.filter(|percent| *percent > 0.0),
                 redact: own.redact.clone(),
                 is_erasing: !own.erase.is_empty(),
+                has_classification: own.classification != Classification::default(),
                 ..Self::default()
             };
         };
@@ -61,6 +66,7 @@ impl Policy {
             keep_percent: own.keep_percent.flatten(),
             redact: own.redact.clone().unwrap_or_default(),
             is_erasing: own.erase.as_ref().is_some_and(|erase| !erase.is_empty()),
+            has_classification: own.classification.is_some(),
             holder: None,
         })
     }
@@ -76,7 +82,8 @@ impl Policy {
         }
         take!(
             retention: "retention", retention_bytes_max: "retention_bytes_max", thin_after: "thin_after", has_keep: "keep",
-            keep_percent: "keep_percent", redact: "redact", is_erasing: "erase", holder: "holder"
+            keep_percent: "keep_percent", redact: "redact", is_erasing: "erase", has_classification: "classification",
+            holder: "holder"
         );
         self
     }
@@ -215,6 +222,17 @@ impl Written {
             .iter()
             .filter(|(scope, policy)| policy.is_erasing && self.is_unstated(scope, "erase"));
         lost.map(|(scope, _)| scope.clone()).collect()
+    }
+
+    /// Whether the `classification` that applied to the tenant has become unstated, so that other rules now classify its spans.
+    pub fn has_lost_classification(&self, stored: &Policies, tenant: &str) -> bool {
+        let is_lost = |scope: Scope| {
+            stored.get(&scope).is_some_and(|policy| policy.has_classification)
+                && self.is_unstated(&scope, "classification")
+        };
+        let own = self.limits.tenants.get(tenant);
+        let has_own = own.is_some_and(|own| own.classification.is_some());
+        !has_own && (is_lost(Some(tenant.to_owned())) || is_lost(None))
     }
 
     /// The limits in effect, and the scopes in which `stored` overrides the settings.

@@ -5,15 +5,35 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::classification::Classification;
 use crate::problem::{Problem, SettingsError};
+use crate::{LimitSettings, Limits, LimitsPatch, Period};
 
 /// The body of `POST /api/retention/try`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct RetentionRules {
-    pub keep: Vec<String>,
-    pub keep_percent: f64,
+    pub keep: Option<Vec<String>>,
+    pub keep_percent: Option<f64>,
     pub erase: Vec<String>,
+    pub thin_after: Option<Period>,
+    pub retention: Option<Period>,
+    /// `None`: the tenant's classification in effect, whatever `inherit` says.
+    pub classification: Option<Classification>,
+    pub inherit: Inheritance,
+}
+
+/// The limits from which [`RetentionRules`] take the values that they lack.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Inheritance {
+    /// The tenant's limits in effect, for a file that has only rules.
+    #[default]
+    Tenant,
+    /// The cluster's default limits, for a TracingTenant.
+    Cluster,
+    /// The built-in defaults, for a node's settings or a TracingCluster.
+    BuiltIn,
 }
 
 /// Whether a query names one trace, as the line from `vivace retention keep` does.
@@ -43,7 +63,7 @@ fn union<'a>(inherited: impl Iterator<Item = &'a String>, own: &'a [String]) -> 
     inherited.chain(own).cloned().collect()
 }
 
-/// Any YAML mapping that holds the rules or encloses them.
+/// The rules of the defaults, of a tenant, or of `spec.retention`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Section {
@@ -51,24 +71,36 @@ struct Section {
     #[serde(alias = "keepPercent")]
     keep_percent: Option<f64>,
     erase: Option<Vec<String>>,
+    #[serde(alias = "thinAfter")]
+    thin_after: Option<Period>,
+    #[serde(alias = "default")]
+    retention: Option<Period>,
+    classification: Option<Classification>,
+}
+
+/// A resource or a node's settings. A file with only rules has none of these fields.
+#[derive(Deserialize)]
+struct File {
+    kind: Option<String>,
     spec: Option<Spec>,
     limits: Option<LimitSections>,
 }
 
 #[derive(Deserialize)]
 struct Spec {
-    retention: Option<Box<Section>>,
+    retention: Option<Section>,
+    limits: Option<Section>,
 }
 
 #[derive(Deserialize)]
 struct LimitSections {
-    defaults: Option<Box<Section>>,
-    tenants: Option<BTreeMap<String, Option<Box<Section>>>>,
+    defaults: Option<Section>,
+    tenants: Option<BTreeMap<String, Option<Section>>>,
 }
 
 impl RetentionRules {
     /// Reads a node's settings (the defaults, and the section of `tenant`), one TracingCluster or TracingTenant, or a file with
-    /// the three fields alone.
+    /// the rules alone.
     pub fn read(path: &Path, tenant: &str) -> Result<Self, SettingsError> {
         Self::parse(&crate::file::read_text(path)?, tenant).map_err(|message| {
             let field = path.display().to_string();
@@ -76,23 +108,70 @@ impl RetentionRules {
         })
     }
 
-    fn parse(text: &str, tenant: &str) -> Result<Self, String> {
-        let mut top: Box<Section> = crate::yaml::from_str(text)?;
-        let mut sections = vec![top.spec.take().and_then(|spec| spec.retention)];
-        if let Some(LimitSections { defaults, tenants }) = top.limits.take() {
-            sections.extend([defaults, tenants.and_then(|mut tenants| tenants.remove(tenant)?)]);
-        }
-        let mut rules = Self::default();
-        for section in sections.into_iter().flatten().chain([top]) {
-            if let Some(own) = section.keep {
-                rules.keep = inherit_keep(&rules.keep, &own);
+    /// [`RetentionRules::read`] for the text of a file.
+    pub fn parse(text: &str, tenant: &str) -> Result<Self, String> {
+        let file: File = crate::yaml::from_str(text)?;
+        let (inherit, sections) = match (file.spec, file.limits) {
+            (Some(spec), _) if file.kind.as_deref() == Some("TracingCluster") => {
+                (Inheritance::BuiltIn, [spec.retention, spec.limits])
             }
-            rules.keep_percent = section.keep_percent.unwrap_or(rules.keep_percent);
+            (Some(spec), _) => (Inheritance::Cluster, [spec.retention, spec.limits]),
+            (None, Some(LimitSections { defaults, tenants })) => {
+                let own = tenants.and_then(|mut tenants| tenants.remove(tenant)?);
+                (Inheritance::BuiltIn, [defaults, own])
+            }
+            (None, None) => {
+                let rules = crate::yaml::from_str(text)?;
+                (Inheritance::Tenant, [rules, None])
+            }
+        };
+        let mut rules = Self {
+            inherit,
+            ..Self::default()
+        };
+        for section in sections.into_iter().flatten() {
+            if let Some(own) = section.keep {
+                rules.keep = Some(inherit_keep(&rules.keep.unwrap_or_default(), &own));
+            }
+            rules.keep_percent = section.keep_percent.or(rules.keep_percent);
             rules.erase = inherit_erase(&rules.erase, &section.erase.unwrap_or_default());
+            rules.thin_after = section.thin_after.or(rules.thin_after);
+            rules.retention = section.retention.or(rules.retention);
+            rules.classification = section.classification.or(rules.classification);
         }
-        match rules == Self::default() {
-            true => Err(format!("has no keep, keep_percent or erase for tenant {tenant}")),
-            false => Ok(rules),
+        let has_thinning = rules.keep.is_some() || rules.keep_percent.is_some() || rules.thin_after.is_some();
+        match has_thinning || !rules.erase.is_empty() {
+            true => Ok(rules),
+            false => Err(format!(
+                "has no keep, keep_percent, thin_after or erase for tenant {tenant}"
+            )),
+        }
+    }
+
+    /// The limits that `tenant` would have with these rules, if `in_effect` are the node's. They have no inherited `erase`,
+    /// because its matches are hidden already.
+    pub fn applied_to(&self, in_effect: &LimitSettings, tenant: &str) -> Limits {
+        let inherited = match self.inherit {
+            Inheritance::Tenant => in_effect.of(tenant),
+            Inheritance::Cluster => in_effect.defaults.clone(),
+            Inheritance::BuiltIn => Limits::default(),
+        };
+        let classification = self.classification.as_ref();
+        let own = LimitsPatch {
+            keep: self.keep.clone(),
+            keep_percent: self.keep_percent.map(Some),
+            thin_after: self.thin_after.map(Some),
+            retention: self.retention,
+            classification: Some(
+                classification
+                    .unwrap_or_else(|| in_effect.classification(tenant))
+                    .clone(),
+            ),
+            ..LimitsPatch::default()
+        };
+        Limits {
+            erase: self.erase.clone(),
+            ..inherited.of_tenant(&own)
         }
     }
 }
@@ -103,17 +182,39 @@ mod tests {
 
     #[test]
     fn rules_are_found_in_settings_in_resources_and_alone() {
-        let expected = RetentionRules {
-            keep: vec!["{ }".to_owned()],
-            keep_percent: 2.0,
-            erase: Vec::new(),
-        };
-        for text in [
-            "{keep: ['{ }'], keep_percent: 2}",
-            "{kind: TracingTenant, spec: {retention: {thinAfter: 2d, keep: ['{ }'], keepPercent: 2}}}",
-            "limits: {defaults: {retention: 9d, keep: [a], keep_percent: 2}, tenants: {shop: {keep: ['{ }']}, b: {erase: [c]}}}",
+        let in_effect = "limits: {defaults: {keep: [cluster], keep_percent: 7, thin_after: 3d, retention: 30d}, \
+                         tenants: {shop: {keep: [own], retention: 90d}}}";
+        let in_effect = crate::parse(in_effect).unwrap().limits;
+        for (text, expected) in [
+            ("{keep: [a], keep_percent: 2}", "a 2 3d 90d"),
+            ("{thin_after: 2d, retention: 9d}", "own 7 2d 9d"),
+            (
+                "{kind: TracingTenant, spec: {retention: {thinAfter: 2d, keepPercent: 2}}}",
+                "cluster 2 2d 30d",
+            ),
+            (
+                "{kind: TracingCluster, spec: {retention: {default: 9d, thinAfter: 2d, keep: [a]}}}",
+                "a 0 2d 9d",
+            ),
+            (
+                "{retention: {interval: 1m}, limits: {defaults: {retention: 9d, keep: [a], keep_percent: 2}, \
+                 tenants: {shop: {keep: [b]}, other: {thin_after: 2d}}}}",
+                "b 2 never 9d",
+            ),
         ] {
-            assert_eq!(RetentionRules::parse(text, "shop").as_ref(), Ok(&expected), "{text}");
+            let limits = RetentionRules::parse(text, "shop")
+                .unwrap()
+                .applied_to(&in_effect, "shop");
+            let after = limits
+                .thin_after
+                .map_or_else(|| "never".to_owned(), |after| after.to_string());
+            let found = format!(
+                "{} {} {after} {}",
+                limits.keep.join(","),
+                limits.sample_percent(),
+                limits.retention
+            );
+            assert_eq!(found, expected, "{text}");
         }
         assert!(
             RetentionRules::parse("kep: ['{ }']", "shop")

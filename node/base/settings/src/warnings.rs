@@ -15,6 +15,13 @@ use crate::{LimitSettings, Limits, NodeSettings};
 /// `${NAME}` and `${NAME:-default}`. Lower-case names are left out, because patterns and other tools' links have those.
 static VARIABLE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{[A-Z][A-Z0-9_]*[:}]").expect("a valid pattern"));
 
+const UNUSED_KEEP: &str =
+    "keeps no trace beyond the retention: set thin_after to the present retention, and raise retention";
+const UNUSED_PINS: &str = "keeps no trace beyond the retention: set thin_after to the present retention, set keep_percent: 0 \
+    so that the other traces are deleted at that age, and raise retention";
+const LONE_THIN_AFTER: &str = "thins nothing, so all traces stay for the whole retention: set keep_percent: 0 to keep only \
+    summaries and the traces that keep names, or add a search to keep";
+
 impl NodeSettings {
     /// The warnings for valid settings.
     pub fn warnings(&self) -> Vec<Problem> {
@@ -82,29 +89,27 @@ impl LimitSettings {
         let thins = |limits: &Limits| limits.thins_after().is_some();
         let is_default_used = || thins(&self.defaults) || self.tenants.keys().any(|tenant| thins(&self.of(tenant)));
         let mut warnings = Vec::new();
-        let mut check = |section: &str, has_unused_keep: bool, has_lone_thin_after: bool| {
-            let mut warn = |field: &str, message: &str| {
-                let (field, message) = (format!("limits.{section}.{field}"), message.to_owned());
-                warnings.push(Problem { field, message });
+        let mut check = |section: &str, limits: &Limits, has_unused_keep: bool, has_own_thin_after: bool| {
+            let (field, message) = match limits.has_lone_thin_after() {
+                true if has_own_thin_after => ("thin_after", LONE_THIN_AFTER),
+                true if has_unused_keep => ("keep", LONE_THIN_AFTER),
+                false if has_unused_keep && limits.says_what_stays() => ("keep", UNUSED_KEEP),
+                false if has_unused_keep => ("keep", UNUSED_PINS),
+                _ => return,
             };
-            if has_unused_keep {
-                let message =
-                    "keeps no trace beyond the retention: set thin_after to the present retention, and raise retention";
-                warn("keep", message);
-            }
-            if has_lone_thin_after {
-                let message = "thins nothing without keep or keep_percent; keep_percent: 0 leaves only summaries";
-                warn("thin_after", message);
-            }
+            let (field, message) = (format!("limits.{section}.{field}"), message.to_owned());
+            warnings.push(Problem { field, message });
         };
         let has_unused_keep = !self.defaults.keep.is_empty() && !is_default_used();
-        check("defaults", has_unused_keep, self.defaults.has_lone_thin_after());
+        check("defaults", &self.defaults, has_unused_keep, true);
         for (tenant, own) in &self.tenants {
             let limits = self.of(tenant);
+            let has_unused_keep = own.keep.iter().any(|rules| !rules.is_empty()) && !thins(&limits);
             check(
                 &format!("tenants.{tenant}"),
-                own.keep.iter().any(|rules| !rules.is_empty()) && !thins(&limits),
-                own.thin_after.is_some() && limits.has_lone_thin_after(),
+                &limits,
+                has_unused_keep,
+                own.thin_after.is_some(),
             );
         }
         warnings
@@ -192,6 +197,19 @@ mod tests {
             );
             assert!(!found.contains("hunter2"), "{found}");
         }
+    }
+
+    #[test]
+    fn the_advice_for_keeping_one_trace_leads_to_thinning_and_is_not_repeated() {
+        let advice = |more: &str| {
+            let text = format!(r#"limits: {{defaults: {{keep: ['{{ trace:id = "4bf9" }}'], {more}}}}}"#);
+            let warnings = crate::parse(&text).unwrap().limits.thinning_warnings();
+            Vec::from_iter(warnings.into_iter().map(|warning| warning.message))
+        };
+        assert_eq!(advice(""), [super::UNUSED_PINS]);
+        assert_eq!(advice("keep_percent: 0"), [super::UNUSED_KEEP]);
+        assert_eq!(advice("thin_after: 14d, retention: 400d"), [super::LONE_THIN_AFTER]);
+        assert_eq!(advice("thin_after: 14d, retention: 400d, keep_percent: 0"), [""; 0]);
     }
 
     #[test]

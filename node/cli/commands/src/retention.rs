@@ -21,7 +21,7 @@ pub struct RetentionArgs {
 enum Action {
     /// Show which share of the newest blocks each rule would keep or erase; changes nothing
     Try {
-        /// A node's settings, a TracingCluster or TracingTenant, or a file with keep, keep_percent and erase alone
+        /// A node's settings, a TracingCluster or TracingTenant, or a file with only keep, keep_percent, thin_after and erase
         file: PathBuf,
         /// Address of a node's query port
         #[arg(long, env = "VIVACE_QUERY_URL", default_value = "http://127.0.0.1:3200")]
@@ -32,7 +32,8 @@ enum Action {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Print the `keep` rule that preserves a trace beyond thin_after
+    /// Print the `keep` rule that preserves a trace beyond thin_after. If keep has only such rules, also set keep_percent: 0, or
+    /// all traces stay
     Keep { trace_id: String },
 }
 

@@ -83,6 +83,12 @@ impl LimitSources {
         self.written.load_full()
     }
 
+    /// See [`Written::has_lost_classification`].
+    pub fn has_lost_classification(&self, tenant: &str) -> bool {
+        let others = self.others.lock();
+        self.written().has_lost_classification(&others.stored.policies, tenant)
+    }
+
     /// Whether the stored policies have an unfinished erasure whose queries are in effect.
     pub fn has_stored_erasure(&self) -> bool {
         let others = self.others.lock();

@@ -367,8 +367,12 @@ impl SpanCounter for ShardCounter {
         let hiding = self.counters.erasures.hiding(tenant, &self.counters.limits.load());
         let has_rules = hiding.is_lost || !hiding.rules.is_empty();
         let with_hashes = |rule: &str| Some(self.counters.redactors.query(tenant, rule, Purpose::Erase).ok()?.text);
+        let classifying = || {
+            let rules = crate::classification::shared_rules(&self.counters.limits.load(), std::slice::from_ref(tenant));
+            query::budget::Budget::default().with_rules(rules).for_tenant(tenant)
+        };
         let redaction = has_rules
-            .then(|| Redaction::new(&chunk.table(), &hiding, with_hashes))
+            .then(|| Redaction::new(&chunk.table(), &hiding, with_hashes, classifying))
             .flatten();
         let slices = uncounted.iter().flat_map(|Uncounted { rows, arrived }| {
             let starts = rows.clone().step_by(SLICE_ROWS as usize);

@@ -4,7 +4,7 @@
 //! | task | where | when |
 //! |---|---|---|
 //! | search for traces to be erased | every node | every [`SEARCH_EVERY`], and when the limits change |
-//! | wipe of the log | every node | see [`lifecycle::Erasures::is_wipe_due`] |
+//! | wipe of the log and the caches | every node | see [`lifecycle::Erasures::is_wipe_due`] |
 //! | planning of the blocks to rewrite | the ring's leader | `retention.interval` |
 //! | the rewrites themselves | every node, under the leader's leases | in turns with merges, erasure first |
 
@@ -27,6 +27,7 @@ use super::storage::housekeeping::set_notice;
 use super::storage::jobs::{Rewrites, Running};
 use super::storage::retention_schedule::RetentionSchedule;
 use super::storage::shards::Shards;
+use super::storage::stored_blocks::StoredBlocks;
 
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_secs(1);
@@ -42,6 +43,7 @@ pub(crate) struct RuleTasks {
     reader: Arc<Reader>,
     shards: Arc<Shards>,
     wal: Wal,
+    stored: StoredBlocks,
     thinner: Thinner,
     eraser: Eraser,
 }
@@ -52,6 +54,7 @@ impl RuleTasks {
             reader: Arc::clone(&read.reader),
             shards: Arc::clone(&storage.shards),
             wal: storage.wal.clone(),
+            stored: storage.stored.clone(),
             thinner: Thinner::new(Arc::clone(&storage.safeguards), &*read.reader),
             eraser: Eraser::new(Arc::clone(&read.reader.erasures), Arc::clone(&storage.safeguards)),
         });
@@ -104,8 +107,9 @@ impl RuleTasks {
         }
     }
 
-    /// Removes from this node's disk every entry that blocks cover now.
+    /// Removes from this node's disk every entry that blocks cover now, and every cached copy of a deleted object.
     async fn wipe_once(&self) -> anyhow::Result<()> {
+        self.stored.evict_deleted(&self.reader.ring).await?;
         let (view, erasures) = (self.reader.ring.view(), &self.reader.erasures);
         for key in self
             .shards

@@ -21,6 +21,7 @@ pub(crate) mod shards;
 mod stored_access;
 pub(crate) mod stored_blocks;
 mod stored_waits;
+pub(crate) mod tenant_deletion;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 //!       ─► when none is left, record the objects that may still have their bytes ([`crate::shared_objects`])
 //!       ─► rewrite the word indexes that have their words ([`crate::stale_words`])
 //!       ─► move other blocks out of those objects ─► wait until retention and the garbage collector delete the objects
-//!       ─► wait until no backup has a snapshot from before that ([`shard::recovery::backup`])
+//!       ─► wait until the bucket and the backups have no copy of those objects ([`crate::bucket_copies`])
 //! ```
 //! The same moves free the objects in which expired spans lie beside another tenant's.
 
@@ -20,17 +20,16 @@ use parking_lot::Mutex;
 use search::error::chain;
 use seeded_bugs::SeededBug;
 use shard::compaction::{Claim, Compactor};
-use shard::deletion::former_versions;
 use shard::deletion::retention::Safeguards;
 use shard::deletion::retention::waits::{self, WaitKey, Waits};
 use shard::jobs::{JobRunner, JobSpec, TRACES_MAX};
-use shard::recovery::backup::Registration;
 
+use crate::bucket_copies::{BucketCopies, soft_delete_key, wait_for_backups};
 use crate::erasures::{Erasures, Findings};
 use crate::probes::probe;
 use crate::stale_words::StaleWords;
 use crate::verdicts::{self, Holder, Verdicts};
-use crate::{HOUR_NANOS, Host, PAUSED, is_large, percent, shared_objects, sorted, tombstones};
+use crate::{HOUR_NANOS, Host, classification_of, is_large, pause, percent, shared_objects, sorted, tombstones};
 
 /// While new matches keep arriving, the filters of all blocks are read this often, for the verdicts on suspects.
 const FULL_PROBE_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -53,6 +52,8 @@ type Queue = BTreeMap<(u64, BlockId), Matches>;
 struct Matches {
     /// The rules that found them.
     queries: Arc<[String]>,
+    /// See [`classification_of`].
+    classification: Option<u64>,
     /// Ascending.
     traces: Arc<[TraceId]>,
     /// The same traces by the cause of their tombstone; without those that have one.
@@ -76,7 +77,7 @@ struct Progress {
     cleared: BTreeSet<BlockId>,
     /// When all blocks were last probed, or the first round began.
     fully_probed: Option<Duration>,
-    /// The queries that are not [paused](Host::is_paused).
+    /// The queries that are not [paused](pause).
     deleting: Vec<String>,
     /// Suspects that match none of them as a whole, ascending.
     spared: Vec<TraceId>,
@@ -95,8 +96,7 @@ struct Clean {
     were_deleted: bool,
     /// A revision of the catalog in which those objects hold no block.
     vacated_at: Option<u64>,
-    /// Whether an incident or a former version of an object may still have a copy of an erased trace.
-    may_have_copies: bool,
+    copies: BucketCopies,
 }
 
 /// The state of one call of [`Eraser::plan`].
@@ -137,13 +137,19 @@ impl Eraser {
         let mut failures = std::mem::take(&mut *self.failures.lock());
         progress_by_tenant.retain(|tenant, progress| {
             let both = progress.before.as_ref().zip(findings.get(tenant));
-            both.is_some_and(|(before, now)| before.queries == now.queries)
+            both.is_some_and(|(before, now)| {
+                before.queries == now.queries && before.classification == now.classification
+            })
         });
         let (view, limits) = (host.catalog().view(), host.limits());
         let waits = &self.safeguards.waits;
-        let in_effect = view
-            .tenants()
-            .map(|(tenant, _)| wait_key(tenant, &limits.erase_rules(tenant.as_str())));
+        // A tenant whose last block was erased may still wait for the bucket's soft delete.
+        let erasing = self.erasures.tenants(&limits, Vec::new);
+        let tenants = view.tenants().map(|(tenant, _)| tenant).chain(&erasing);
+        let in_effect = tenants.flat_map(|tenant| {
+            let queries = limits.erase_rules(tenant.as_str());
+            [wait_key(tenant, &queries), soft_delete_key(tenant, &queries)]
+        });
         waits.keep_only(waits::Cause::Erasure, in_effect);
         let mut round = Round {
             host,
@@ -157,8 +163,13 @@ impl Eraser {
         let mut bucket = BTreeMap::new();
         for (tenant, findings) in findings.into_iter().filter(|(_, findings)| findings.is_searched) {
             let progress = progress_by_tenant.entry(tenant.clone()).or_default();
-            let deleting = Vec::from_iter(findings.queries.iter().filter(|query| !host.is_paused(query)).cloned());
-            let paused = (deleting.len() < findings.queries.len()).then(|| PAUSED.to_owned());
+            let (mut deleting, mut paused) = (Vec::new(), None);
+            for query in &findings.queries {
+                match pause(host, &tenant, query) {
+                    Some(reason) => paused = Some(reason.to_owned()),
+                    None => deleting.push(query.clone()),
+                }
+            }
             if progress.deleting != deleting {
                 *progress = Progress {
                     deleting,
@@ -167,7 +178,7 @@ impl Eraser {
             }
             let reason = match round.list_holders(&tenant, &findings, progress).await {
                 Some(reason) => Some(reason),
-                None => round.wait_for_objects(&tenant, findings.epoch, progress).await,
+                None => round.wait_for_objects(&tenant, &findings, progress).await,
             };
             let reason = reason.map(|reason| failures.remove(&tenant).unwrap_or(reason));
             let reason = [paused, reason]
@@ -251,6 +262,7 @@ async fn rewrite(
     let is_allowed = || {
         let erase = host.limits().erase_rules(tenant.as_str());
         matches.queries.iter().all(|query| erase.contains(query))
+            && classification_of(host, &tenant, &matches.queries) == matches.classification
     };
     if !is_allowed() {
         return Ok(None);
@@ -310,6 +322,7 @@ impl Sentences<'_> {
         }
         Matches {
             queries: Arc::clone(queries),
+            classification: self.findings.classification,
             traces,
             by_cause,
         }
@@ -376,6 +389,7 @@ impl Round<'_> {
                 unsettled.len()
             ));
         }
+        self.waits.end(soft_delete_key(tenant, &findings.queries));
         let (blocks, share) = (holders.len(), percent(traces, findings.searched));
         let state = if is_delayed {
             format!(
@@ -469,8 +483,13 @@ impl Round<'_> {
     }
 
     /// Returns why the bucket may still have bytes that no block holds.
-    async fn wait_for_objects(&mut self, tenant: &TenantId, epoch: u64, progress: &mut Progress) -> Option<String> {
-        let clean = &mut progress.clean;
+    async fn wait_for_objects(
+        &mut self,
+        tenant: &TenantId,
+        findings: &Findings,
+        progress: &mut Progress,
+    ) -> Option<String> {
+        let (clean, epoch) = (&mut progress.clean, findings.epoch);
         let (view, now) = (&self.view, self.host.catalog().now());
         let Some(clean) = clean.as_mut().filter(|clean| clean.epoch == epoch && now.is_trusted) else {
             let tainted = Arc::clone(self.tainted.get_or_insert_with(|| {
@@ -484,7 +503,7 @@ impl Round<'_> {
                 words: StaleWords::new(Arc::clone(view), now.unix_nanos),
                 were_deleted: false,
                 vacated_at: None,
-                may_have_copies: !progress.wanted.is_empty(),
+                copies: BucketCopies::new(!progress.wanted.is_empty()),
             });
             return Some("no block holds a match; waiting for live spans and replaced objects".to_owned());
         };
@@ -517,52 +536,18 @@ impl Round<'_> {
                 "{orphans} failed uploads are deleted after retention.orphan_age"
             ))
         } else {
-            if clean.may_have_copies {
-                if let Err(reason) = remove_copies(self.host, view, tenant, announced_id_millis_max).await {
-                    return Some(reason);
-                }
-                clean.may_have_copies = false;
+            let copies = &mut clean.copies;
+            if let Err(reason) = copies.remove(self.host, view, tenant, announced_id_millis_max).await {
+                return Some(reason);
             }
-            wait_for_backups(self.host, clean.vacated_at.unwrap_or(u64::MAX)).await
+            let key = soft_delete_key(tenant, &findings.queries);
+            match copies
+                .wait_for_soft_delete(self.host, view, tenant, self.waits, key)
+                .await
+            {
+                Some(reason) => Some(reason),
+                None => wait_for_backups(self.host, clean.vacated_at.unwrap_or(u64::MAX)).await,
+            }
         }
-    }
-}
-
-/// Waits for the incidents that quote erased spans, and then deletes former versions.
-async fn remove_copies(
-    host: &dyn Host,
-    view: &CatalogView,
-    tenant: &TenantId,
-    id_millis_max: u64,
-) -> Result<(), String> {
-    match host.has_quoting_incident(tenant).await {
-        Ok(false) => {}
-        Ok(true) => return Err("the message of an open incident may quote an erased span until it ends".to_owned()),
-        Err(error) => return Err(format!("the incidents cannot be checked: {error:#}")),
-    }
-    let blocks = host.background_context().blocks;
-    former_versions::delete(blocks.store(), view, tenant, id_millis_max).await.map_err(|error| {
-        // The reason reaches tenants, so the keys are only in the log.
-        tracing::warn!(%tenant, "erasure: former versions stay: {}", chain(&error));
-        "former versions of replaced objects cannot be deleted from the bucket: allow s3:ListBucketVersions, \
-         s3:GetObjectVersion and s3:DeleteObjectVersion, or let a lifecycle rule expire noncurrent versions. Object Lock \
-         keeps them until it ends"
-            .to_owned()
-    })
-}
-
-/// Returns why a backup may still have objects that had left the catalog by `revision`.
-async fn wait_for_backups(host: &dyn Host, revision: u64) -> Option<String> {
-    let blocks = host.background_context().blocks;
-    match Registration::older_than(blocks.store(), revision).await {
-        Err(error) => Some(format!("the backups cannot be checked: {}", chain(&error))),
-        // The reason reaches tenants, so it does not say where the backup is.
-        Ok(older) => older.map(|backup| {
-            format!(
-                "a backup has older snapshots, which its runs delete after backup.retention. If that backup no longer \
-                 exists, delete its record {} from the cluster's bucket",
-                backup.key()
-            )
-        }),
     }
 }

@@ -31,6 +31,8 @@ const LOST: &str = "the queries of erase were lost from the settings before they
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Findings {
     pub(crate) queries: Vec<String>,
+    /// See [`crate::classification_of`].
+    pub(crate) classification: Option<u64>,
     /// All hidden traces, ascending: those of `certain`, the suspects, and those with a tombstone.
     pub(crate) traces: Arc<[TraceId]>,
     /// The matches of each query on single spans, ascending.

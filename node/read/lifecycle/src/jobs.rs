@@ -1,7 +1,8 @@
 //! A worker's part of thinning and erasure: reads blocks and writes them again, and commits nothing.
 //!
 //! A job carries the rules or the trace ids by which the leader has decided. This node's own limits, findings and
-//! clock play no part, so nodes whose settings differ for a moment delete no more than the leader alone would.
+//! clock play no part, and it declines a job for which its classification differs from the leader's. So nodes whose settings differ
+//! for a moment delete no more than the leader alone would.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use shard::compaction::{Merger, Rewrite};
 use shard::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, TRACES_MAX};
 use shard::{Kind, Result};
 
-use crate::{Host, kept, sorted};
+use crate::{Host, classification_of, kept, sorted};
 
 /// Runs the jobs of thinning and erasure on this node.
 #[derive(Clone, Copy)]
@@ -37,7 +38,8 @@ impl JobRunner for RuleJobs<'_> {
                 block,
                 keep,
                 keep_percent,
-            } => Box::pin(self.thin(block, keep, keep_percent)),
+                classification,
+            } => Box::pin(self.thin(block, keep, keep_percent, classification)),
             JobSpec::Erase { block, traces, erase } => Box::pin(self.erase(block, traces, erase)),
             JobSpec::Probe { blocks, traces } => Box::pin(async move { Ok(self.probe(blocks.view(), &traces).await) }),
             JobSpec::Merge { .. }
@@ -53,11 +55,27 @@ impl JobRunner for RuleJobs<'_> {
 }
 
 impl RuleJobs<'_> {
-    async fn thin(self, block: BlockId, keep: Vec<String>, keep_percent: f64) -> Result<JobOutput> {
+    async fn thin(
+        self,
+        block: BlockId,
+        keep: Vec<String>,
+        keep_percent: f64,
+        classification: Option<u64>,
+    ) -> Result<JobOutput> {
         let Some(record) = self.host.catalog().view().block(block).map(Arc::clone) else {
             return Ok(JobOutput::Obsolete);
         };
+        // The matches by the built-in rules are kept in any case.
+        let check_classification = || match classification {
+            Some(id) if classification_of(self.host, &record.tenant, &keep) != Some(id) => {
+                let message = "this node has another classification for the tenant than the leader";
+                Err(JobFailure::new(Kind::Unavailable, message))
+            }
+            _ => Ok(()),
+        };
+        check_classification()?;
         let kept = kept::judge(self.host, &record, &keep, keep_percent).await;
+        check_classification()?;
         // Mostly a neighbouring block or a shard is unreadable, so another node would fail too.
         let kept = kept.map_err(|error| JobFailure::new(Kind::Corrupt, format!("{error:#}")))?;
         let (traces, split) = (kept.traces, kept.dropped_split);

@@ -13,15 +13,18 @@
 //! - Thinning drops nothing before `thin_after` has passed, or while a safeguard is on.
 //! - A trace whose spans arrived before its first block was due is kept or dropped entirely.
 //! - A trace is erased if one span matches, or if the whole trace matches an hour after its last span arrived.
+//! - `keep` keeps the matches by the tenant's classification and by the built-in one. `erase` deletes only the former, as a search
+//!   finds them. Neither deletes by a query that reads a classification which is lost from the settings.
 //! - No block is thinned by a selection that could not read everything.
 //! - Only the leader commits a rewrite, by its own rules and safeguards, whichever node wrote the block.
 //! - Thinning changes no count of a summary, but drops the names that no kept span has. Erased spans leave the summary of a
 //!   block that is not thinned.
-//! - Erasure is reported as done only when no object and no log holds a matched span.
+//! - Erasure is reported as done only when no object, no log and no cache holds a matched span.
 //! - An erasure whose queries are lost before that shows nothing and deletes nothing, and keeps its tombstones.
 //!
 //! Out of scope: deleting blocks past their retention (`shard::deletion::retention`), timers and the log's files (`datastore`).
 
+mod bucket_copies;
 mod eraser;
 mod erasures;
 mod jobs;
@@ -45,6 +48,7 @@ use catalog::{BlockRecord, CatalogView};
 use futures::future::BoxFuture;
 use model::{Clock, TenantId, TraceId};
 use query::TraceSelector;
+use query::budget::Budget;
 use search::context::QueryContext;
 use search::queries::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
@@ -58,7 +62,9 @@ pub use self::jobs::RuleJobs;
 pub use self::scanner::Scanner;
 pub use self::thinner::Thinner;
 
-const PAUSED: &str = "a query is paused until it is written anew, because the values of span:error have changed";
+const FORMER_RULE: &str = "a query is paused until it is written anew, because the values of span:error have changed";
+const LOST_CLASSIFICATION: &str = "a query is paused, because it depends on the section classification, which is missing from the \
+    settings or has no value. Set it again, or set it to {} for the built-in rules";
 /// A deletion of more than `1 / LARGE_DROP_DIVISOR` of the whole waits for `retention.large_drop_wait`.
 const LARGE_DROP_DIVISOR: u64 = 5;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
@@ -82,11 +88,16 @@ pub trait Host: Send + Sync {
     fn is_paused(&self, _query: &str) -> bool {
         false
     }
+    /// Whether a slip in the settings has taken away the tenant's rules of classification.
+    fn has_lost_classification(&self, _: &TenantId) -> bool {
+        false
+    }
     fn settings(&self) -> &RetentionSettings;
     fn catalog(&self) -> &dyn CatalogClient;
     fn clock(&self) -> &dyn Clock;
     /// A tenant's spans, hidden ones too, for one selection: the leaders of other nodes' live spans have already
-    /// evaluated `rules`, so the snapshot serves no other rules, and no other target.
+    /// evaluated `rules`, so the snapshot serves no other rules, and no other target. The host of a [`trial`] leaves the hidden
+    /// traces out.
     fn unfiltered_snapshot<'a>(
         &'a self,
         tenant: &'a TenantId,
@@ -99,6 +110,25 @@ pub trait Host: Send + Sync {
     }
     /// A query context with a fresh budget that limits only memory.
     fn background_context(&self) -> QueryContext;
+}
+
+/// Why a query must delete nothing now, if it must not.
+fn pause(host: &dyn Host, tenant: &TenantId, query: &str) -> Option<&'static str> {
+    if host.is_paused(query) {
+        return Some(FORMER_RULE);
+    }
+    (host.has_lost_classification(tenant) && reads_classification(query)).then_some(LOST_CLASSIFICATION)
+}
+
+fn reads_classification(query: &str) -> bool {
+    TraceSelector::parse(query).is_ok_and(|selector| selector.reads_classification())
+}
+
+/// The id of the tenant's rules of classification, unless the built-in rules give `queries` the same matches.
+fn classification_of(host: &dyn Host, tenant: &TenantId, queries: &[String]) -> Option<u64> {
+    let own = host.background_context().budget.for_tenant(tenant).rules().id();
+    let matters = own != Budget::default().rules().id() && queries.iter().any(|query| reads_classification(query));
+    matters.then_some(own.0)
 }
 
 /// The rules of the settings for one tenant's spans: those of `keep` with their sample, or those of `erase`.

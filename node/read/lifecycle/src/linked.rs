@@ -12,11 +12,12 @@ use anyhow::bail;
 use catalog::BlockRecord;
 use model::TraceId;
 use search::queries::linked::linked_from;
-use search::queries::select::{Rules, Target};
+use search::queries::select::Target;
 use search::snapshot::Snapshot;
 use shard::read::cache::{Key, Kind, Stored};
 
-use crate::{HOUR_NANOS, Host, select, sorted};
+use crate::kept::KeepRules;
+use crate::{HOUR_NANOS, Host, sorted};
 
 /// A chain of links is followed this far from a trace that the rules keep.
 const HOPS_MAX: usize = 4;
@@ -52,9 +53,9 @@ async fn reached_from(
     host: &dyn Host,
     snapshot: &Arc<Snapshot>,
     record: &BlockRecord,
-    rules: &Arc<Rules>,
+    rules: &KeepRules,
 ) -> anyhow::Result<Vec<TraceId>> {
-    let selection = select(host, snapshot, Target::Blocks(&[record.id]), rules).await;
+    let selection = rules.select(host, snapshot, Target::Blocks(&[record.id])).await?;
     if let Some(missing) = selection.missing.first() {
         bail!("{missing}");
     }
@@ -72,14 +73,20 @@ async fn reached_from(
     Ok(reached)
 }
 
-/// Traces that kept traces link to and that `record` may hold, ascending. `rules_key` identifies `rules`.
+/// Traces that kept traces link to and that `record` may hold, ascending.
 pub(crate) async fn to_block(
     host: &dyn Host,
     snapshot: &Snapshot,
     record: &BlockRecord,
-    rules: &Arc<Rules>,
-    rules_key: (&[String], u64),
+    rules: &KeepRules,
 ) -> anyhow::Result<Vec<TraceId>> {
+    // A trial does not see the hidden traces, so thinning must not use its answers.
+    let rules_key = (
+        &rules.queries,
+        rules.percent.to_bits(),
+        rules.classification,
+        snapshot.hidden.len(),
+    );
     let (context, mut linked) = (host.background_context(), Vec::new());
     let (mut pending, mut asked) = (linking_blocks(host, snapshot, record).await?, BTreeSet::new());
     while let Some(other) = pending.pop() {
@@ -98,7 +105,10 @@ pub(crate) async fn to_block(
             None => {
                 // Leaders scan their tails for the times of one block, so each block needs a snapshot of its own.
                 let target = Target::Blocks(&[other.id]);
-                let later = Arc::new(host.unfiltered_snapshot(&other.tenant, target, rules).await?);
+                let later = Arc::new(
+                    host.unfiltered_snapshot(&other.tenant, target, &rules.selecting)
+                        .await?,
+                );
                 if later.view.block(other.id).is_none() {
                     // A merge has moved its spans.
                     pending.extend(linking_blocks(host, &later, record).await?);

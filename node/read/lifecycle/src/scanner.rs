@@ -86,7 +86,14 @@ impl Scanner {
                 .iter()
                 .flat_map(|query| host.with_hashes(tenant, List::Erase, query));
             let (rewritten, undecided): (_, Vec<_>) = rewritten.unzip();
-            progress.sync_queries(queries, rewritten, self.traces_max, host.clock().monotonic());
+            let classification = crate::classification_of(host, tenant, &queries);
+            progress.sync_queries(
+                queries,
+                rewritten,
+                classification,
+                self.traces_max,
+                host.clock().monotonic(),
+            );
             progress.findings.undecided = undecided.into_iter().flatten().next();
             if progress.matches < self.traces_max {
                 match progress.search(host, tenant, self.traces_max).await {
@@ -115,10 +122,19 @@ impl Scanner {
 }
 
 impl Progress {
-    /// Starts over if the queries have changed. The matches of the remaining queries stay hidden meanwhile.
-    fn sync_queries(&mut self, queries: Vec<String>, rewritten: Vec<String>, traces_max: usize, now: Duration) {
+    /// Starts over if the queries or their classification have changed. The matches of the remaining queries stay hidden meanwhile.
+    fn sync_queries(
+        &mut self,
+        queries: Vec<String>,
+        rewritten: Vec<String>,
+        classification: Option<u64>,
+        traces_max: usize,
+        now: Duration,
+    ) {
         let is_full = self.matches >= traces_max;
-        let is_same = self.findings.queries == queries && self.rewritten == rewritten;
+        let is_same = self.findings.queries == queries
+            && self.rewritten == rewritten
+            && self.findings.classification == classification;
         if is_same && !(is_full && self.findings.changed_at + REBUILD_FULL_AFTER <= now) {
             return;
         }
@@ -131,6 +147,7 @@ impl Progress {
             self.suspects.start_over();
         }
         (self.findings.queries, self.rewritten, self.has_changed) = (queries, rewritten, true);
+        self.findings.classification = classification;
     }
 
     async fn search(&mut self, host: &dyn Host, tenant: &TenantId, traces_max: usize) -> anyhow::Result<bool> {

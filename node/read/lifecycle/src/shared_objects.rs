@@ -39,11 +39,14 @@ pub(crate) fn partly_used(view: &CatalogView) -> BTreeSet<ObjectId> {
 
 /// The partly used objects that are older than the shortest time for which any tenant keeps all its spans, or than
 /// [`SHARED_FOR_MAX`]. Their remaining blocks must be moved, so that no tenant's bytes outlive its retention in them. Sparse objects
-/// are overdue after [`SPARSE_FOR_MAX`].
+/// are overdue after [`SPARSE_FOR_MAX`], and those that may hold a deleted tenant's blocks at once.
 pub fn overdue(view: &CatalogView, limits: &LimitSettings, now_unix_nanos: u64) -> BTreeSet<ObjectId> {
     let kept = |limits: &Limits| limits.thins_after().unwrap_or(limits.retention).duration();
     let of_tenants = limits.tenants.keys().map(|tenant| kept(&limits.of(tenant)));
     let shortest = of_tenants.fold(kept(&limits.defaults).min(SHARED_FOR_MAX), Duration::min);
+    let deletions = limits.delete_tenants.values();
+    let deletions = deletions.filter_map(|until| u64::try_from(until.as_nanosecond()).ok());
+    let last_deletion = deletions.filter(|until| *until <= now_unix_nanos).max();
     let objects = partly_used(view);
     let sparse = sparse(view, &objects);
     let is_old = |record: &&Arc<BlockRecord>| {
@@ -51,7 +54,8 @@ pub fn overdue(view: &CatalogView, limits: &LimitSettings, now_unix_nanos: u64) 
             true => shortest.min(SPARSE_FOR_MAX),
             false => shortest,
         };
-        record.arrived_unix_nanos() <= now_unix_nanos.saturating_sub(nanos(longest))
+        let arrived = record.arrived_unix_nanos();
+        arrived <= now_unix_nanos.saturating_sub(nanos(longest)) || last_deletion.is_some_and(|until| arrived <= until)
     };
     let old = view.blocks().filter(is_old).map(|record| record.object);
     old.filter(|object| objects.contains(object)).collect()

@@ -21,7 +21,10 @@ use shard::deletion::retention::waits::{self, WaitKey};
 use shard::indexes::long_traces::oldest_unjoined;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
 
-use crate::{HOUR_NANOS, Host, is_large, kept, long_traces_among, nanos, percent, tombstones};
+use crate::{
+    HOUR_NANOS, Host, LOST_CLASSIFICATION, classification_of, is_large, kept, long_traces_among, nanos, pause, percent,
+    reads_classification, tombstones,
+};
 
 /// Finds blocks that are due, and thins them. Used on the ring's leader.
 #[derive(Debug)]
@@ -71,6 +74,7 @@ fn is_history(record: &BlockRecord) -> bool {
 
 fn has_same_rules(one: &Limits, other: &Limits) -> bool {
     (one.thins_after(), &one.keep, one.keep_percent) == (other.thins_after(), &other.keep, other.keep_percent)
+        && (one.classification == other.classification || !one.keep.iter().any(|query| reads_classification(query)))
 }
 
 impl RuleAges {
@@ -146,7 +150,7 @@ impl Thinner {
     /// `None` if the tenant's blocks are not thinned.
     fn schedule(&self, host: &dyn Host, view: &CatalogView, tenant: &TenantId, limits: &Limits) -> Option<Schedule> {
         let after = nanos(limits.thins_after()?.duration());
-        if limits.keep.iter().any(|query| host.is_paused(query)) {
+        if limits.keep.iter().any(|query| pause(host, tenant, query).is_some()) {
             return None;
         }
         let history = view.blocks_of(tenant).filter(|record| is_history(record));
@@ -180,7 +184,12 @@ impl Thinner {
         let (mut state, mut delays) = (State::default(), Vec::new());
         before.doubted.retain(|block| view.block(*block).is_some());
         for (tenant, blocks) in view.tenants() {
-            let Some(schedule) = self.schedule(host, &view, tenant, &settings.of(tenant.as_str())) else {
+            let limits = settings.of(tenant.as_str());
+            let Some(schedule) = self.schedule(host, &view, tenant, &limits) else {
+                let is_lost = |query: &String| pause(host, tenant, query) == Some(LOST_CLASSIFICATION);
+                if limits.thins_after().is_some() && limits.keep.iter().any(is_lost) {
+                    before.failure = Some(format!("tenant {tenant} is not thinned: {LOST_CLASSIFICATION}"));
+                }
                 continue;
             };
             let unthinned: Vec<_> = blocks.iter().filter(|record| !record.extent.is_thinned).collect();
@@ -292,6 +301,8 @@ impl Thinner {
                 && self.safeguards.check(now).is_ok()
                 && schedule.due_at(&record) <= now.unix_nanos
         };
+        // Read before the check, so that it belongs to these limits.
+        let classification = classification_of(host, &record.tenant, &limits.keep);
         if !is_allowed() {
             return Ok(None);
         }
@@ -306,6 +317,7 @@ impl Thinner {
             block: record.id,
             keep: limits.keep.clone(),
             keep_percent: limits.sample_percent(),
+            classification,
         };
         let output = runner.run(job).await?;
         if let JobOutput::Thinned { split, .. } = &output {

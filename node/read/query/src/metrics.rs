@@ -243,6 +243,8 @@ pub struct MetricsPlan {
     prefers_estimate: bool,
     /// See [`MetricsPlan::with_sliding_window`]; 0 for none.
     sliding_nanos: u64,
+    /// See [`MetricsPlan::since`]. It is not sent to other nodes, because they never widen the intervals.
+    since_unix_nanos: u64,
     text: String,
     /// `None` if the query follows no links; empty until they are resolved.
     pub(crate) links: Option<Links>,
@@ -332,6 +334,7 @@ impl MetricsPlan {
             is_drawn: false,
             prefers_estimate: false,
             sliding_nanos: 0,
+            since_unix_nanos: 0,
             text: query.to_string(),
             links: query.follows_links().then(Links::default),
             bindings: Bindings::new(query)?,
@@ -397,12 +400,19 @@ impl MetricsPlan {
         self.intervals
     }
 
-    /// The plan that counts no span before `unix_nanos`, by whole steps. `None` if no step is left.
+    /// The plan that counts no span before `unix_nanos`, by whole steps, also after its steps are widened to whole cells.
+    /// `None` if no step is left.
     pub fn since(&self, unix_nanos: u64) -> Option<MetricsPlan> {
         Some(MetricsPlan {
             intervals: self.intervals.since(unix_nanos)?,
+            since_unix_nanos: unix_nanos.max(self.since_unix_nanos),
             ..self.clone()
         })
+    }
+
+    /// The time before which no span may be counted; 0 unless [`MetricsPlan::since`] has set one.
+    pub fn since_unix_nanos(&self) -> u64 {
+        self.since_unix_nanos
     }
 
     /// Makes each sample cover the `nanos` up to it, rounded up to whole steps, as a range vector of PromQL does. The first

@@ -65,6 +65,13 @@ impl TraceSelector {
         self.0.fields().iter().any(is_grouped)
     }
 
+    /// Whether a tenant's rules of classification can change its matches.
+    pub fn reads_classification(&self) -> bool {
+        let is_classified =
+            |field: &Field| matches!(field.name, Name::Intrinsic(intrinsic, _) if intrinsic.is_classified());
+        self.reads_error_groups() || self.0.fields().iter().any(is_classified)
+    }
+
     /// The words by which a scan for the matches of all these selectors can be pruned, if any.
     pub fn sought(selectors: &[Self]) -> Option<model::words::Sought> {
         crate::words::sought_by_any(&Vec::from_iter(selectors.iter().map(|selector| &selector.0.plan)))
@@ -80,7 +87,7 @@ impl TraceSelector {
         !fields.is_empty() && fields.iter().all(|field| names.contains(field))
     }
 
-    /// The matching traces of the chunk, among those that are not `is_split`.
+    /// The matching traces of the chunk, among those that are not `is_split`. Spans are classified by the rules of `budget`.
     ///
     /// Errors: as [`crate::search_chunk`].
     pub fn select(
@@ -92,8 +99,6 @@ impl TraceSelector {
         if !self.0.may_match(chunk, false) {
             return Ok(Vec::new());
         }
-        // A lost or changed override must not decide what is deleted.
-        let budget = &budget.with_rules(classifier::TenantRules::default());
         let finds = crate::find_traces(&self.0, chunk, is_split, None, budget)?;
         Ok(finds.whole.iter().map(|find| find.place().trace_id()).collect())
     }

@@ -225,6 +225,6 @@ impl Snapshot {
 }
 
 /// A time for messages, rounded up to the second.
-pub(crate) fn rfc3339(unix_nanos: u64) -> jiff::Timestamp {
+pub fn rfc3339(unix_nanos: u64) -> jiff::Timestamp {
     jiff::Timestamp::from_second(unix_nanos.div_ceil(1_000_000_000).cast_signed()).unwrap_or(jiff::Timestamp::MAX)
 }

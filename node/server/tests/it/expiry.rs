@@ -44,6 +44,17 @@ async fn check(node: &Running, shows_old: bool) {
             "{path}: {body}"
         );
     }
+    // A step may take the young span with it.
+    for (since, step) in [("7d", "2h"), ("7d", "3h"), ("7d", "1d"), ("30d", "7d"), ("2d", "90m")] {
+        for route in [
+            &format!("/api/metrics/query_range?{by_service}&"),
+            "/api/counts?",
+            "/api/errors?",
+        ] {
+            let body = body(node, &format!("{route}since={since}&step={step}")).await;
+            assert_eq!(body.contains("oldster"), shows_old, "{route} {since} {step}: {body}");
+        }
+    }
     let lookup = body(node, &format!("/api/v2/traces/{:032x}", 1)).await;
     assert_eq!(lookup.contains("oldster"), shows_old, "{lookup}");
     let now = now_unix_nanos() / 1_000_000_000;

@@ -78,6 +78,7 @@ mod streaming;
 #[path = "../../../../e2e/src/strict.rs"]
 #[allow(unreachable_pub, reason = "a public module of the end-to-end tools")]
 mod strict;
+mod tenant_deletion;
 mod tenants;
 mod test_server;
 mod tls;

@@ -118,6 +118,15 @@ pub(super) fn gcs(
     gcs: &GcsSettings,
     environment: &Environment,
 ) -> anyhow::Result<GoogleCloudStorage> {
+    Ok(gcs_with_url(storage, gcs, environment)?.0)
+}
+
+/// The client, and the URL of its server if that is not Google's.
+pub(super) fn gcs_with_url(
+    storage: &StorageSettings,
+    gcs: &GcsSettings,
+    environment: &Environment,
+) -> anyhow::Result<(GoogleCloudStorage, Option<String>)> {
     use GoogleConfigKey::{ApplicationCredentials, BaseUrl, ServiceAccount, ServiceAccountKey};
     let mut builder = GoogleCloudStorageBuilder::new();
     for (name, value) in environment {
@@ -145,7 +154,7 @@ pub(super) fn gcs(
         let key: serde_json::Value = serde_json::from_str(&key?).ok()?;
         Some(key.get("gcs_base_url")?.as_str()?.to_owned())
     });
-    let allow_http = url.is_some_and(|url| url.starts_with("http://"));
+    let allow_http = url.as_ref().is_some_and(|url| url.starts_with("http://"));
     builder = builder
         .with_bucket_name(&gcs.bucket)
         // Objects are deleted one by one, and a batch would hide the status of a refusal.
@@ -153,10 +162,14 @@ pub(super) fn gcs(
         .with_client_options(client(storage, allow_http)?)
         .with_http_connector(throttling::Connector::new(storage))
         .with_retry(retry(storage));
-    Ok(builder.build()?)
+    Ok((builder.build()?, url))
 }
 
 pub(super) fn azure(storage: &StorageSettings, azure: &AzureSettings) -> anyhow::Result<MicrosoftAzure> {
+    Ok(azure_builder(storage, azure)?.build()?)
+}
+
+pub(super) fn azure_builder(storage: &StorageSettings, azure: &AzureSettings) -> anyhow::Result<MicrosoftAzureBuilder> {
     let mut builder = MicrosoftAzureBuilder::from_env()
         .with_account(&azure.account)
         .with_container_name(&azure.container)
@@ -173,7 +186,7 @@ pub(super) fn azure(storage: &StorageSettings, azure: &AzureSettings) -> anyhow:
     if let Some(id) = &azure.client_id {
         builder = builder.with_client_id(id);
     }
-    Ok(builder.build()?)
+    Ok(builder)
 }
 
 pub(super) fn client(storage: &StorageSettings, allow_http: bool) -> anyhow::Result<ClientOptions> {

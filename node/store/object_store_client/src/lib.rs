@@ -19,6 +19,7 @@ mod clouds;
 pub mod folder_move;
 mod keys;
 mod role;
+pub mod soft_deletes;
 mod throttling;
 mod uploads;
 pub mod versions;

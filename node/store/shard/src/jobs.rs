@@ -82,6 +82,8 @@ pub enum JobSpec {
         block: BlockId,
         keep: Vec<String>,
         keep_percent: f64,
+        /// The id of the tenant's own rules of classification, if the queries depend on them. The worker must have the same.
+        classification: Option<u64>,
     },
     /// Rewrite a block without these traces, which ascend, and without the names of services that `erase` matches.
     Erase {

@@ -46,7 +46,7 @@ use tokio::io::AsyncReadExt as _;
 use crate::error::{CREATE, Error, Result, UPLOAD};
 use crate::store::disk_cache::DiskCache;
 use crate::store::incomplete_uploads::{IncompleteUpload, Uploads};
-use crate::store::versions::Versions;
+use crate::store::versions::{SoftDeletes, Versions};
 
 /// Objects up to this size are uploaded in one request; larger ones in parts of this size. S3 requires parts of at
 /// least 5 MiB.
@@ -80,6 +80,8 @@ pub struct Store {
     uploads: Option<Arc<dyn Uploads>>,
     /// `None` if the store cannot list former versions.
     versions: Option<Arc<dyn Versions>>,
+    /// `None` if the store has no soft delete.
+    soft_deletes: Option<Arc<dyn SoftDeletes>>,
     /// `None` without a backup.
     fallback: Option<Arc<dyn ReadFallback>>,
     /// Keeps the uploaded files.
@@ -94,6 +96,7 @@ impl Store {
             prefix,
             uploads: None,
             versions: None,
+            soft_deletes: None,
             fallback: None,
             cache: None,
         }
@@ -112,6 +115,15 @@ impl Store {
 
     pub(crate) fn versions(&self) -> Option<&dyn Versions> {
         self.versions.as_deref()
+    }
+
+    /// Enables [`crate::deletion::former_versions::soft_deleted_until`].
+    pub fn with_soft_deletes(self, soft_deletes: Option<Arc<dyn SoftDeletes>>) -> Self {
+        Self { soft_deletes, ..self }
+    }
+
+    pub fn soft_deletes(&self) -> Option<&dyn SoftDeletes> {
+        self.soft_deletes.as_deref()
     }
 
     /// Lets [`Store::reader`] read from a backup.

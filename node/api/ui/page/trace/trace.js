@@ -98,7 +98,8 @@ function showKeepRule(id) {
   const advice = thin_after
     ? `Add this line under keep in the limits before the trace is ${thin_after} old. The trace then stays for ${retention}.`
     : `This line alone keeps nothing, because all traces are deleted after ${retention}. Add it under keep in the limits, ` +
-      `set thin_after to ${retention}, and raise retention. Or download the trace, which needs no setting.`;
+      `set thin_after to ${retention}, set keep_percent to 0, and raise retention. Without keep_percent, all traces would stay ` +
+      'for the raised retention. Or download the trace, which needs no setting.';
   dialog('Keep this trace', el('div.command', el('code', rule), copyButton(rule)), el('p', advice));
 }
 

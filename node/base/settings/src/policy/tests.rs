@@ -143,3 +143,33 @@ fn a_holder_outlives_its_entry_until_another_is_written() {
         assert_eq!(policy.and_then(|policy| policy.holder.as_deref()), holder, "{limits}");
     }
 }
+
+#[test]
+fn a_classification_is_lost_by_a_slip_and_not_by_a_written_change() {
+    const OWN: &str = "limits: {tenants: {shop: {classification: {failure_codes: [429]}}}}";
+    const DEFAULT: &str = "limits: {defaults: {classification: {failure_codes: [429]}}}";
+    for (before, after, is_lost) in [
+        (OWN, OWN, false),
+        (OWN, "limits: {tenants: {shop: {classification: {}}}}", false),
+        (OWN, "limits: {tenants: {shop: {}}}", false),
+        (OWN, "limits: {tenants: {shop: {classification: }}}", true),
+        (OWN, "limits: {tenants: {shop: }}", true),
+        (OWN, DEFAULT, true),
+        (OWN, "", true),
+        (DEFAULT, "limits: {defaults: {}}", false),
+        (DEFAULT, "limits: {defaults: {classification: }}", true),
+        (
+            DEFAULT,
+            "limits: {defaults: , tenants: {shop: {classification: {}}}}",
+            false,
+        ),
+        (DEFAULT, "", true),
+        ("limits: {tenants: {shop: {retention: 9d}}}", "", false),
+    ] {
+        let stored = written(before).unwrap().policies(&Policies::new(), |_| true);
+        let written = written(after).unwrap();
+        let succeeding = written.policies(&stored, |_| true);
+        let found = [stored, succeeding].map(|stored| written.has_lost_classification(&stored, "shop"));
+        assert_eq!(found, [is_lost; 2], "{before} became {after}");
+    }
+}

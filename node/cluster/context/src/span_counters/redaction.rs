@@ -31,16 +31,20 @@ pub(super) struct Redaction {
 }
 
 impl Redaction {
-    /// `None` if the table has no erased trace.
+    /// `None` if the table has no erased trace. `classifying` compiles the tenant's rules of classification into a budget.
     pub(super) fn new(
         table: &SpanTable,
         hiding: &Hiding,
         with_hashes: impl Fn(&str) -> Option<String>,
+        classifying: impl Fn() -> Budget,
     ) -> Option<Self> {
         let is_hidden = |trace| hiding.is_lost || hiding.traces.binary_search(trace).is_ok();
         let mut is_erased: Vec<bool> = table.traces().iter().map(is_hidden).collect();
         for rule in &hiding.rules {
-            let select = |rule: TraceSelector| rule.select(&TableChunk::new(table), &|_| false, &Budget::default());
+            let select = |rule: TraceSelector| {
+                let budget = rule.reads_classification().then(&classifying).unwrap_or_default();
+                rule.select(&TableChunk::new(table), &|_| false, &budget)
+            };
             match with_hashes(rule).and_then(|rule| TraceSelector::parse(&rule).and_then(select).ok()) {
                 Some(found) => {
                     let numbers = found.iter().filter_map(|trace| table.find_trace(trace));

@@ -14,13 +14,14 @@ use consensus::ring::{Body, RingChange, RingCommand, RingCommandError, RingMachi
 use consensus::{ConsensusError, Group, Payload};
 use futures::future::BoxFuture;
 use model::{Clock, LogIndex, NodeId};
+use parking_lot::Mutex;
 use shard::cataloging::catalog_client::CatalogClient;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use wal::WalError;
 
 use super::bootstrap::RING_IS_DAMAGED;
-use super::clocks::{Clocks, are_close};
+use super::clocks::{Clocks, are_close, nanos};
 use crate::View;
 use backend::api_error::ApiError;
 use peer::PeerTransport;
@@ -30,6 +31,10 @@ use process::sleep_unless_stopped;
 /// The ring's time must advance at least once a minute, or retention does not trust it. Every voter reports its own
 /// clock at the same interval.
 const TICK: Duration = Duration::from_secs(30);
+/// A voter checks this often whether the leader has changed or its own clock was set, and then reports at once.
+const REPORT_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A smaller step of the wall clock waits for the next regular report.
+const STEP_MIN: Duration = Duration::from_secs(5);
 /// The ring's log is compacted into a snapshot after this many entries at most, which bounds its replay at startup.
 const LOG_ENTRIES_MAX: u64 = 10_000;
 /// A large catalog waits for an entry per this many blocks, so that each change costs a constant part of a snapshot.
@@ -51,6 +56,8 @@ pub(crate) struct RingClient {
     answers: RingResults,
     catalog: watch::Sender<Arc<CatalogView>>,
     clocks: Clocks,
+    /// The ring's time, and when this node first saw it on the monotonic clock.
+    seen_time: Mutex<(u64, Duration)>,
     /// `None` on a standalone node.
     peers: Option<PeerTransport>,
 }
@@ -83,6 +90,7 @@ impl RingClient {
             answers,
             catalog,
             clocks: Clocks::new(clock),
+            seen_time: Mutex::default(),
             peers,
         }
     }
@@ -210,7 +218,9 @@ impl RingClient {
     }
 
     async fn stamp_and_propose(&self, command: &mut RingCommand) -> Result<(LogIndex, RingResponse), ConsensusError> {
-        command.stamp_unix_nanos = self.clocks.stamp(self.now().unix_nanos, || self.agreed_unix_nanos());
+        command.stamp_unix_nanos = self
+            .clocks
+            .stamp(self.now().unix_nanos, self.node(), &self.group.status().voters);
         // Ring commands free space in the log, so they may use its reserve.
         self.group.propose(Payload::control(command.encode())).await
     }
@@ -219,6 +229,43 @@ impl RingClient {
     /// receives reports.
     pub(crate) fn agreed_unix_nanos(&self) -> Option<u64> {
         self.clocks.agreed(self.node(), &self.group.status().voters)
+    }
+
+    /// The ring's time as it would be now. It only advances with commands, so the time since the last one is added, as far as this
+    /// node's wall clock agrees. In a cluster, a wrong wall clock cannot move it further.
+    pub(crate) fn current_unix_nanos(&self) -> u64 {
+        if self.peers.is_none() {
+            return self.unix_nanos();
+        }
+        let (ring, age) = self.time_with_age();
+        self.clocks
+            .own()
+            .unix_nanos()
+            .clamp(ring, ring.saturating_add(nanos(age)))
+    }
+
+    /// The ring's time, and for how long this node has seen it.
+    fn time_with_age(&self) -> (u64, Duration) {
+        let mut seen = self.seen_time.lock();
+        let (ring, now) = (self.now().unix_nanos, self.monotonic());
+        if seen.0 != ring {
+            *seen = (ring, now);
+        }
+        (ring, now.saturating_sub(seen.1))
+    }
+
+    /// Waits until the leader's reading of this node's clock is out of date: it is not `leader` any more, or the clock was set.
+    async fn wait_for_stale_report(&self, leader: Option<NodeId>) {
+        let own = self.clocks.own();
+        let origin = || i128::from(own.unix_nanos()) - i128::from(nanos(own.monotonic()));
+        let reported = origin();
+        loop {
+            tokio::time::sleep(REPORT_CHECK_EVERY).await;
+            let has_new_leader = self.group.leader().is_some_and(|current| Some(current) != leader);
+            if has_new_leader || origin().abs_diff(reported) > STEP_MIN.as_nanos() {
+                return;
+            }
+        }
     }
 }
 
@@ -302,11 +349,15 @@ impl CatalogClient for RingClient {
 /// log.
 pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
+    let mut leader = None;
     loop {
         tokio::select! {
+            biased;
             () = stop.cancelled() => return,
             _ = tick.tick() => {}
+            () = ring.wait_for_stale_report(leader) => {}
         }
+        leader = ring.group.leader();
         if ring.group.status().voters.contains(&ring.node()) {
             let ticked = tokio::select! {
                 () = stop.cancelled() => return,
@@ -359,6 +410,8 @@ pub(crate) async fn forward_views(ring: Arc<RingClient>, stop: CancellationToken
             changed = views.changed() => if changed.is_err() { return },
         }
         let catalog = Arc::clone(views.borrow_and_update().state.catalog.view());
+        // Notes when the ring's time has changed.
+        ring.time_with_age();
         ring.catalog.send_if_modified(|known| {
             let is_new = known.revision() != catalog.revision();
             *known = catalog;

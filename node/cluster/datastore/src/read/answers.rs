@@ -33,18 +33,6 @@ pub(super) fn finish(
     })
 }
 
-/// Removes the samples whose steps begin before `unix_nanos`, and the series that have no others.
-pub(super) fn drop_steps_before(answer: &mut MetricsAnswer, unix_nanos: u64) {
-    let step_nanos = answer.step_nanos;
-    answer.series.retain_mut(|series| {
-        series
-            .samples
-            .retain(|(end, _)| end.saturating_sub(step_nanos) + 1 >= unix_nanos);
-        series.exemplars.retain(|exemplar| exemplar.unix_nanos >= unix_nanos);
-        !series.samples.is_empty()
-    });
-}
-
 /// Publishes previews of a running search.
 pub(super) struct SearchWatcher {
     pub(super) preview: Arc<Progress<SearchAnswer>>,

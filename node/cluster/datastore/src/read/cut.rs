@@ -9,7 +9,7 @@
 //! Out of scope: detection, erasure, thinning, trials of rules and the usage report, which read all that is stored.
 
 use backend::querier::{Code, Reason};
-use model::{Clock as _, TenantId};
+use model::TenantId;
 use query::source::TimeRange;
 use search::snapshot::Snapshot;
 use shard::cataloging::catalog_client::CatalogClient as _;
@@ -40,7 +40,9 @@ impl Reader {
     /// The time before which a tenant's spans have expired.
     pub(super) fn retained_from(&self, tenant: &TenantId) -> u64 {
         let retention = u64::try_from(self.retentions.of(tenant).as_nanos());
-        self.ring.unix_nanos().saturating_sub(retention.unwrap_or(u64::MAX))
+        self.ring
+            .current_unix_nanos()
+            .saturating_sub(retention.unwrap_or(u64::MAX))
     }
 
     /// The mark of an answer that has lost spans to the cut; `None` while time is trusted.

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::query_snapshot::Steps;
 use super::reader::Reader;
 use crate::Background;
+use crate::storage::tenant_deletion;
 
 const NOTICE: &str = "incidents";
 /// The parts below it are the timer and the receivers.
@@ -265,6 +266,8 @@ impl Host for Reader {
             Some(_) => 0,
             None => self.incidents.now().saturating_sub(retention.as_secs()),
         };
+        let deleted_before = tenant_deletion::deleted_before(&self.ring.ring_view().state, &limits, tenant);
+        let by_age = by_age.max(deleted_before / SECOND);
         // A record stays as long as a block may have its spans. So the waits before large deletions protect it too.
         let oldest_span = self
             .ring

@@ -28,7 +28,7 @@ use settings::retention_rules::RetentionRules;
 use shard::read::blocks::Blocks;
 use tokio::sync::mpsc::Sender;
 
-use super::answers::{MetricsWatcher, SearchWatcher, drop_steps_before, finish};
+use super::answers::{MetricsWatcher, SearchWatcher, finish};
 use super::incidents::unavailable;
 use super::links;
 use super::live_tails::LiveTails;
@@ -309,7 +309,7 @@ impl Reader {
             Steps::One
         };
         let asked = query.plan.intervals();
-        let cut = self.shared_cut(&query.tenants, asked.window());
+        let cut = self.shared_cut(&query.tenants, query.plan.widest_window());
         let plan = match cut.expired_until {
             0 => Some(Arc::clone(&query.plan)),
             until => query.plan.since(until).map(Arc::new),
@@ -325,12 +325,8 @@ impl Reader {
                 ..MetricsAnswer::default()
             },
         };
-        answer.stats.missing.extend(cut.mark);
-        if answer.step_nanos > asked.step_nanos() {
-            // Summaries have lengthened the steps, which then begin earlier.
-            let reach = asked.window().widened(2 * answer.step_nanos);
-            drop_steps_before(&mut answer, self.shared_cut(&query.tenants, reach).expired_until);
-        }
+        let is_cut = cut.expired_until > asked.window().start_unix_nanos;
+        answer.stats.missing.extend(cut.mark.filter(|_| is_cut));
         Ok(answer)
     }
 

@@ -8,7 +8,6 @@ use lifecycle::{Hiding, Host, List};
 use model::{Clock, TenantId};
 use query::budget::{Budget, Limits};
 use search::context::QueryContext;
-use search::distributed::remote_plan::RemotePlan;
 use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;
@@ -16,35 +15,102 @@ use settings::{LimitSettings, RetentionSettings};
 use shard::cataloging::catalog_client::CatalogClient;
 
 use super::reader::Reader;
-use backend::api_error::ApiError;
+use backend::api_error::{ApiError, Kind};
 use backend::querier::{Consistency, budget_limits};
+use context::classification::shared_rules;
 use context::redactors::Purpose;
 
 /// Few threads, so that queries keep most of their memory.
 const BACKGROUND_THREADS: usize = 2;
 
 impl Reader {
-    /// Dry-runs retention rules. Traces that are being erased are excluded, because counts by rule would reveal their
-    /// values.
+    /// Dry-runs retention rules.
     pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
-        let limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));
-        let (context, _cancel) = self.context(std::slice::from_ref(&tenant), None, limits);
-        let rewrite = |queries: &[String], purpose| -> Result<_, ApiError> {
-            let stored = queries
-                .iter()
-                .map(|query| Ok(self.node_context.redaction.query(&tenant, query, purpose)?.text));
-            stored.collect()
+        let in_effect = self.node_context.limits.load_full();
+        let (mut context, _cancel) = self.context(
+            std::slice::from_ref(&tenant),
+            None,
+            budget_limits(&in_effect.of(tenant.as_str())),
+        );
+        let proposed = LimitSettings {
+            defaults: rules.applied_to(&in_effect, tenant.as_str()),
+            ..LimitSettings::default()
         };
-        let rules = RetentionRules {
-            keep: rewrite(&rules.keep, Purpose::Keep)?,
-            erase: rewrite(&rules.erase, Purpose::Erase)?,
-            ..rules
+        context.budget = context.budget.with_rules(shared_rules(&proposed, &[]));
+        let host = TrialHost {
+            reader: self,
+            context,
+            has_own_classification: rules.classification.is_some(),
         };
-        let (tenant, context) = (&tenant, &context);
-        let snapshot_for = move |plan: Option<RemotePlan>| async move {
-            self.snapshot(tenant, Consistency::Strict, plan.as_ref(), context).await
-        };
-        lifecycle::trial::run(snapshot_for, &rules, context).await
+        lifecycle::trial::run(&host, &tenant, &rules)
+            .await
+            .map_err(to_api_error)
+    }
+}
+
+fn to_api_error(error: anyhow::Error) -> ApiError {
+    error
+        .downcast::<ApiError>()
+        .or_else(|error| error.downcast::<search::Error>().map(ApiError::from))
+        .or_else(|error| error.downcast::<query::Error>().map(ApiError::from))
+        .or_else(|error| error.downcast::<shard::Error>().map(crate::error::of_storage))
+        .unwrap_or_else(|error| ApiError::new(Kind::Unavailable, format!("{error:#}")))
+}
+
+/// The node as a dry run sees it: with the budget of one query, and without the traces that are being erased, because counts by rule
+/// would reveal their values.
+struct TrialHost<'a> {
+    reader: &'a Reader,
+    context: QueryContext,
+    has_own_classification: bool,
+}
+
+impl Host for TrialHost<'_> {
+    fn limits(&self) -> Arc<LimitSettings> {
+        self.reader.limits()
+    }
+
+    fn with_hashes(&self, tenant: &TenantId, list: List, query: &str) -> anyhow::Result<(String, Option<String>)> {
+        self.reader.with_hashes(tenant, list, query)
+    }
+
+    fn is_paused(&self, query: &str) -> bool {
+        self.reader.is_paused(query)
+    }
+
+    fn has_lost_classification(&self, tenant: &TenantId) -> bool {
+        !self.has_own_classification && self.reader.has_lost_classification(tenant)
+    }
+
+    fn settings(&self) -> &RetentionSettings {
+        self.reader.settings()
+    }
+
+    fn catalog(&self) -> &dyn CatalogClient {
+        self.reader.catalog()
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        self.reader.clock()
+    }
+
+    fn unfiltered_snapshot<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        target: Target<'_>,
+        rules: &Rules,
+    ) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
+        let plan = rules.remote_plan(target, &self.reader.ring.view());
+        Box::pin(async move {
+            let snapshot = self
+                .reader
+                .pinned_snapshot(tenant, Consistency::Strict, plan.as_ref(), None, &self.context);
+            Ok(snapshot.await.map_err(anyhow::Error::msg)?.0)
+        })
+    }
+
+    fn background_context(&self) -> QueryContext {
+        self.context.clone()
     }
 }
 
@@ -64,6 +130,10 @@ impl Host for Reader {
 
     fn is_paused(&self, query: &str) -> bool {
         crate::storage::policies::is_paused(&self.ring.ring_view().state, query)
+    }
+
+    fn has_lost_classification(&self, tenant: &TenantId) -> bool {
+        self.node_context.limit_sources.has_lost_classification(tenant.as_str())
     }
 
     fn settings(&self) -> &RetentionSettings {

@@ -118,6 +118,9 @@ pub(crate) fn cache(settings: &NodeSettings, reads: Arc<dyn RangeReader>) -> any
     let capacity = settings.storage.read_cache_bytes();
     let dir = settings.node.data_dir.join("cache");
     if capacity == 0 {
+        // Nothing else would delete these files, and they may hold traces that are erased later.
+        let cleared = shard::store::disk_cache::clear(&dir);
+        cleared.with_context(|| format!("cannot clear the cache in {}", dir.display()))?;
         return Ok(None);
     }
     let disk = dir.clone();

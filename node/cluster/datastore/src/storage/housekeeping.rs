@@ -6,6 +6,7 @@
 //! | the jobs themselves and deletions of many objects, on every node | when leased | their lease; stop token |
 //! | planning and leasing of repairs and of a restore's copies ([`super::repairs`]) | 5 seconds | stop token |
 //! | retention, by age and by size | `retention.interval` | stop token |
+//! | deletion of tenants ([`super::tenant_deletion`]) | 1 second | stop token |
 //! | eviction of deleted objects from the caches, on every node | `retention.interval`, and 10 minutes at most | stop token |
 //! | orphans, and the comparison of store and catalog | the first retention interval as leader, then [`COLLECT_EVERY`] | stop token |
 //! | a spot check of the catalog's objects, which starts that comparison early | 30 seconds | stop token |
@@ -51,6 +52,7 @@ use super::repairs::RepairPlanner;
 use super::retention_grace::Retentions;
 use super::retention_schedule::RetentionSchedule;
 use super::stored_blocks::StoredBlocks;
+use super::tenant_deletion;
 use crate::Background;
 use crate::membership::Membership;
 use crate::membership::feature_level::has_oldest_level;
@@ -103,6 +105,8 @@ pub(super) fn start(
         seen: ObservedRingTime::default(),
     };
     background.spawn(|stop| clock_watch.run(stop));
+    let deleting_tenants = tenant_deletion::keep_deleting(context.clone(), Arc::clone(ring), Arc::clone(&is_leader));
+    background.spawn(|stop| stop.run_until_cancelled_owned(deleting_tenants));
     let (limits, accounts) = (Arc::clone(&context.limits), Arc::clone(usage));
     let compactor = Arc::new(Compactor::new(CompactorOptions {
         // A block is thinned by its latest span, as it expires by it.

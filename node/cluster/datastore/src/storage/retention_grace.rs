@@ -16,7 +16,6 @@ use admin_protocol::ShortenedRetention;
 use consensus::ring::RingClock;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use settings::limits::RETENTION_MIN;
 use settings::policy::Scope;
 use settings::{LimitSettings, Period};
 
@@ -140,9 +139,8 @@ impl Retentions {
     /// The record that succeeds that of one scope under the limits in effect.
     pub(super) fn next_of(&self, scope: &Scope, limits: &LimitSettings, timing: Timing) -> RecordedRetention {
         let own = scope.as_ref().and_then(|tenant| limits.tenants.get(tenant)?.retention);
-        let is_deletion_of_tenant = own == Some(RETENTION_MIN);
         let current = own.unwrap_or(limits.defaults.retention);
-        match self.of(scope).filter(|_| !is_deletion_of_tenant) {
+        match self.of(scope) {
             Some(recorded) => recorded.changed_to(current, timing),
             None => RecordedRetention::settled(current),
         }
@@ -236,8 +234,17 @@ mod tests {
     }
 
     #[test]
-    fn the_deletion_of_a_tenant_and_a_wait_of_zero_apply_at_once() {
-        check(&[(at(0), "7d", "", "7d"), (at(1), "7d", "1h", "1h")]);
+    fn the_shortest_retention_has_a_grace_period_too() {
+        check(&[
+            (at(0), "7d", "365d", "365d"),
+            (at(1), "7d", "1h", "365d"),
+            (at(24), "7d", "60m", "365d"),
+            (at(25), "7d", "1h", "1h"),
+        ]);
+    }
+
+    #[test]
+    fn a_wait_of_zero_applies_at_once() {
         let mut no_wait = at(1);
         no_wait.wait = Duration::ZERO;
         check(&[(at(0), "7d", "", "7d"), (no_wait, "2d", "", "2d")]);

@@ -36,6 +36,7 @@ use context::NodeContext;
 
 /// The log and merges cannot fill [`shard::store::disk_cache::FREE_MIN`] in this time.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 const OWNER_NOTICE: &str = "owner";
 /// A lifecycle rule counts whole days.
 const OWNER_RENEWAL: Duration = Duration::from_secs(3_600);
@@ -166,6 +167,18 @@ impl StoredBlocks {
         futures::join!(giving_way, following);
     }
 
+    /// Evicts all that the ring's newest catalog lacks, also if this node was down or cut off while objects were deleted.
+    ///
+    /// Errors: the ring has no leader.
+    pub(crate) async fn evict_deleted(&self, ring: &RingClient) -> anyhow::Result<()> {
+        ring.refresh(REFRESH_TIMEOUT).await?;
+        self.evict(ring.view()).await;
+        if let Some(on_disk) = &self.on_disk {
+            on_disk.keep_only_copies_in(|| ring.view()).await;
+        }
+        Ok(())
+    }
+
     /// Evicts from the caches the blocks and objects that have left the catalog, whichever node deleted them.
     pub(super) async fn evict(&self, view: Arc<CatalogView>) {
         let blocks = Arc::clone(&self.blocks);
@@ -203,5 +216,7 @@ async fn open_store(
     let uploads = object_store_client::unfinished(settings)?;
     let store = Store::new(Arc::new(Owned(Arc::clone(&owned))), prefix);
     let versions = object_store_client::versions::open(&settings.storage)?;
-    Ok((store.with_uploads(uploads).with_versions(versions), owned))
+    let soft_deletes = object_store_client::soft_deletes::open(&settings.storage)?;
+    let store = store.with_uploads(uploads).with_versions(versions);
+    Ok((store.with_soft_deletes(soft_deletes), owned))
 }

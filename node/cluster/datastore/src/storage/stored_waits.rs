@@ -149,7 +149,12 @@ async fn load_or_store(ring: &RingClient, safeguards: &Safeguards, length: Durat
         return Ok(());
     };
     let stored = read(&ring.ring_view().state);
-    for command in changes(&stored, &log, (length / STORES_PER_WAIT).max(POLL / 2))? {
+    // Without a length, only the waits for a bucket's soft delete are left, and they need no running time.
+    let step = match length.is_zero() {
+        true => Duration::MAX,
+        false => (length / STORES_PER_WAIT).max(POLL / 2),
+    };
+    for command in changes(&stored, &log, step)? {
         ring.propose(command).await?;
     }
     Ok(())

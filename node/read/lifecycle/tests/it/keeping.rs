@@ -214,16 +214,11 @@ async fn no_block_is_thinned_while_other_spans_of_its_traces_are_unreadable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_reports_the_share_of_each_rule_and_changes_nothing() {
     let node = shop("").await;
-    let rules = RetentionRules {
-        keep: ["{ status = error }", "{ traceDuration > 2s }"]
-            .map(String::from)
-            .into(),
-        keep_percent: 1.0,
-        erase: vec!["{ span.nowhere != nil }".to_owned()],
-    };
+    let rules =
+        "{keep: ['{ status = error }', '{ traceDuration > 2s }'], keep_percent: 1, erase: ['{ span.nowhere != nil }']}";
+    let rules = RetentionRules::parse(rules, "").unwrap();
     let snapshot = node.host.fixture.snapshot().await;
-    let snapshot_for = |_| std::future::ready(Ok::<_, search::Error>(std::sync::Arc::clone(&snapshot)));
-    let trial = lifecycle::trial::run(snapshot_for, &rules, &node.host.background_context())
+    let trial = lifecycle::trial::run(&node.host, &snapshot.tenant, &rules)
         .await
         .unwrap();
     let others = sampled_others().count() as u64;

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test may panic on any error")]
 
+mod classification;
 mod erasing;
 #[path = "../../../search/tests/it/fixture.rs"]
 #[allow(dead_code, reason = "the tests of `search` use the rest")]
@@ -10,4 +11,6 @@ mod keeping;
 mod naive_model;
 mod node;
 mod shared_objects;
+mod soft_delete;
+mod trials;
 mod verdicts;

@@ -58,6 +58,7 @@ pub(crate) struct TestHost {
     pub(crate) replaced_when_asked: Option<BlockId>,
     /// If present, gets the trace of each span that a block has when it is thinned.
     pub(crate) thinned_spans: Option<Mutex<Vec<TraceId>>>,
+    pub(crate) has_lost_classification: bool,
 }
 
 impl TestHost {
@@ -75,6 +76,10 @@ impl Host for TestHost {
 
     fn is_paused(&self, query: &str) -> bool {
         query.ends_with(PAUSED)
+    }
+
+    fn has_lost_classification(&self, _: &TenantId) -> bool {
+        self.has_lost_classification
     }
 
     fn settings(&self) -> &RetentionSettings {
@@ -105,7 +110,14 @@ impl Host for TestHost {
     }
 
     fn background_context(&self) -> QueryContext {
-        self.fixture.context(Budget::default())
+        let section = self.settings.limits.classification(TenantId::SINGLE);
+        let rules = classifier::Rules::new(&classifier::Overrides {
+            failure_codes: section.failure_codes.clone(),
+            success_codes: section.success_codes.clone(),
+            ..Default::default()
+        });
+        let rules = classifier::TenantRules::new(move |_| rules.clone());
+        self.fixture.context(Budget::default().with_rules(rules))
     }
 }
 
@@ -140,6 +152,7 @@ impl Node {
             settings: NodeSettings::default(),
             replaced_when_asked: None,
             thinned_spans: None,
+            has_lost_classification: false,
         });
         node.configure(limits);
         node

@@ -135,6 +135,17 @@ impl MetricsPlan {
         step_nanos.is_multiple_of(cell_nanos) && first_unix_nanos.is_multiple_of(cell_nanos)
     }
 
+    /// A range with all spans that the query may count, even if summaries widen its intervals to whole cells.
+    pub fn widest_window(&self) -> TimeRange {
+        const CELL_MAX_NANOS: u64 = 12 * INTERVAL_NANOS;
+        let intervals = self.intervals;
+        // The first timestamp is rounded down to a longer step, and its sample covers one more such step.
+        intervals.window().widened(match intervals.instant {
+            true => CELL_MAX_NANOS,
+            false => intervals.step_nanos.saturating_add(CELL_MAX_NANOS).saturating_mul(2),
+        })
+    }
+
     /// The same instant query over a part of its range.
     #[must_use]
     pub fn over(&self, range: TimeRange) -> MetricsPlan {

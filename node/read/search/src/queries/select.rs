@@ -86,6 +86,14 @@ impl Selection {
         self.traces += other.traces;
     }
 
+    /// Adds the matches of another selection from the same spans.
+    pub fn add_matches(&mut self, other: Self) {
+        self.found.extend(other.found);
+        combine(&mut self.found);
+        self.times.add_all(&other.times);
+        self.missing.extend(other.missing);
+    }
+
     /// The verdicts on `traces`, which are split.
     fn of(&self, traces: &[TraceId]) -> Self {
         let position = |trace: &TraceId| self.found.binary_search_by_key(trace, |(known, _)| *known).ok();

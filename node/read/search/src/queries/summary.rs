@@ -61,7 +61,8 @@ pub fn widened(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Result<Option
     if plan.summary_pipelines().is_none() || (may_scan(snapshots, plan) && !prefers_summaries(snapshots, plan)) {
         return Ok(None);
     }
-    Ok(Some(Arc::new(plan.at_whole_cells()?)))
+    // Longer steps begin earlier, so the first ones may reach expired spans.
+    Ok(plan.at_whole_cells()?.since(plan.since_unix_nanos()).map(Arc::new))
 }
 
 fn may_scan(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {

@@ -69,6 +69,7 @@ fn job_lease() {
                 block,
                 keep: vec!["{ status = error }".to_owned(), "{ }".to_owned()],
                 keep_percent: 0.5,
+                classification: Some(7),
             },
             JobSpec::Erase {
                 block,

@@ -428,3 +428,38 @@ async fn a_month_of_blocks_costs_a_read_each_and_then_only_the_new_ones() {
     let refused = search::queries::summary::answer(&[fixture.snapshot().await], &plan, &context).await;
     assert!(refused.unwrap_err().to_string().contains("query_memory_max"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_step_counts_spans_from_before_the_cut() {
+    for cut in [
+        TEN,
+        TEN + 7 * MINUTE,
+        TEN + 14 * HOUR - SECOND,
+        TEN + 14 * HOUR + SECOND,
+    ] {
+        let named = |number, start, name: &str| Span {
+            name: name.to_owned(),
+            ..at(number, start, 1, 1)
+        };
+        let fixture = flushed(&[&[named(0, cut - 2, "expired"), named(2, cut + 20 * HOUR, "young")]]).await;
+        for step in [MINUTE, 7 * MINUTE, HOUR, 90 * MINUTE, 12 * HOUR, DAY, 7 * DAY] {
+            for length in [SECOND, step, 2 * step, 21 * HOUR, 3 * DAY] {
+                let asked = metrics_plan(
+                    "{ } | count_over_time() by (name)",
+                    Intervals::range(cut - 2 * DAY, cut + length, step).unwrap(),
+                );
+                let Some(plan) = asked.clone().into_long_range().since(cut) else {
+                    continue;
+                };
+                let widest = plan.widest_window().start_unix_nanos;
+                assert!(widest <= plan.at_whole_cells().unwrap().intervals().window().start_unix_nanos);
+                let found = format!("{:?}", fixture.summarised(&plan).await.map(|(set, _)| set));
+                assert!(!found.contains("expired"), "{cut} {step} {length}: {found}");
+                assert!(
+                    found.contains("young") || step > HOUR || length < 21 * HOUR,
+                    "{cut} {step} {length}"
+                );
+            }
+        }
+    }
+}

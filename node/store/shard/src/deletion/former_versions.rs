@@ -1,4 +1,5 @@
-//! Deletes the former versions that may hold a tenant's erased traces, in a bucket with versioning.
+//! Deletes the former versions that may hold a tenant's erased traces, in a bucket with versioning, and finds how long a
+//! bucket with soft delete keeps such copies.
 //!
 //! Invariant: only versions of the tenant's incident files and of objects with its spans or indexes go, and of those objects only
 //! the ones that the catalog has forgotten. So the versions that a rebuild or a repair may need stay.
@@ -74,6 +75,36 @@ pub async fn delete(store: &Store, view: &CatalogView, tenant: &TenantId, id_mil
     let all: Vec<_> = futures::stream::iter(first.map(Ok)).chain(listed).try_collect().await?;
     let all = futures::stream::iter(all).map(Ok);
     all.try_for_each_concurrent(VERSIONS_IN_FLIGHT, delete_one).await
+}
+
+/// The time until which the bucket keeps softly deleted objects that may hold the tenant's erased traces; `None` if it lists
+/// none. Objects that were deleted after `deleted_by_unix_nanos` hold no erased trace.
+///
+/// Errors: the listing has failed.
+#[boxed::future]
+pub async fn soft_deleted_until(
+    store: &Store,
+    view: &CatalogView,
+    tenant: &TenantId,
+    deleted_by_unix_nanos: u64,
+) -> Result<Option<u64>> {
+    let Some(soft_deletes) = store.soft_deletes() else {
+        return Ok(None);
+    };
+    let prefix = store.path("");
+    let mut listed = soft_deletes
+        .list(prefix.clone())
+        .map_err(Error::store("list the softly deleted objects of", &prefix));
+    let mut until = None;
+    while let Some(object) = listed.try_next().await? {
+        let key = Path::from_iter(object.path.parts().skip(prefix.parts().count()));
+        // A softly deleted object cannot be read, so one that tenants share may always hold the traces.
+        let may_hold = owner_of(key.as_ref(), tenant, view, u64::MAX) != Owner::Other;
+        if may_hold && object.deleted_unix_nanos <= deleted_by_unix_nanos {
+            until = until.max(Some(object.kept_until_unix_nanos));
+        }
+    }
+    Ok(until)
 }
 
 /// Whether the store has given the newest checkpoint a version id, which takes no further right to see.

@@ -48,7 +48,7 @@ use crate::jobs::Scheduler;
 use crate::store::Store;
 
 /// Blocks that one command drops: 64 KiB of ids, and some milliseconds in every node's state machine.
-const BLOCKS_PER_COMMAND: usize = 4_096;
+pub const BLOCKS_PER_COMMAND: usize = 4_096;
 
 /// Gives a tenant's retention period.
 pub type RetentionOf<'a> = &'a (dyn Fn(&TenantId) -> Duration + Sync);

@@ -74,13 +74,16 @@ fn encode_job(job: &JobSpec) -> (u64, Vec<u8>) {
             block,
             keep,
             keep_percent,
+            classification,
         } => {
             let thin = schema::Thin {
                 block: put_ids(&[*block]),
                 keep: keep.clone(),
                 keep_percent: Some(*keep_percent),
+                classification: *classification,
             };
-            (4, thin.encode_to_vec())
+            // A node of release 0.6 would skip the field and delete too much, but it refuses an unknown kind.
+            (if classification.is_some() { 13 } else { 4 }, thin.encode_to_vec())
         }
         JobSpec::Erase { block, traces, erase } => {
             let (block, traces, erase) = (put_ids(&[*block]), Some(put_traces(traces)), erase.clone());
@@ -133,7 +136,7 @@ fn decode_job(kind: u64, fields: &[u8]) -> Result<JobSpec> {
                 },
             }
         }
-        4 => {
+        4 | 13 => {
             let thin: schema::Thin = part(fields)?;
             JobSpec::Thin {
                 block: get_id(thin.block)?,
@@ -141,6 +144,7 @@ fn decode_job(kind: u64, fields: &[u8]) -> Result<JobSpec> {
                 keep_percent: Some(required(thin.keep_percent)?)
                     .filter(|percent| (0.0..=100.0).contains(percent))
                     .ok_or(DecodeError::OutOfRange("percentage"))?,
+                classification: thin.classification,
             }
         }
         5 => {

@@ -192,6 +192,24 @@ fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES as usize] {
     XxHash3_64::oneshot(bytes).to_le_bytes()
 }
 
+/// Deletes the files that a cache has left in `dir`, for a node whose cache is switched off.
+///
+/// **Errors**: a file is left.
+pub fn clear(dir: &Path) -> std::io::Result<()> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let file = entry?.path();
+        let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
+        if stem.len() == 32 && stem.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            fs::remove_file(file)?;
+        }
+    }
+    Ok(())
+}
+
 impl DiskCache {
     /// Keeps at most `capacity` bytes of the reads from `inner` below `dir`, beginning with the files that an earlier
     /// process left there.

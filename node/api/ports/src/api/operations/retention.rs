@@ -1,8 +1,8 @@
 //! `POST /api/retention/try`: a dry run of `keep` and `erase` rules, which reports their effect on the newest blocks.
 
 use ::http::HeaderMap;
-use settings::NodeSettings;
 use settings::retention_rules::RetentionRules;
+use settings::{LimitSettings, NodeSettings};
 
 use crate::api::answer::{EncodedAnswer, plain};
 use crate::api::params::refuse;
@@ -20,13 +20,11 @@ impl Api {
         };
         let rules: RetentionRules =
             serde_json::from_slice(body).map_err(|error| refuse(format!("invalid rules: {error}")))?;
-        let queries = Vec::from_iter(rules.keep.iter().chain(&rules.erase).map(String::as_str));
+        let queries = Vec::from_iter(rules.keep.iter().flatten().chain(&rules.erase).map(String::as_str));
         query::check_patterns(&queries).map_err(|error| refuse(format!("invalid rules: {error}")))?;
         // Validated as settings, so that rules which pass here are also accepted in the settings.
         let mut settings = NodeSettings::default();
-        let limits = &mut settings.limits.defaults;
-        (limits.keep, limits.keep_percent, limits.erase) =
-            (rules.keep.clone(), Some(rules.keep_percent), rules.erase.clone());
+        settings.limits.defaults = rules.applied_to(&LimitSettings::default(), tenant.as_str());
         let checked = settings.validate().and_then(|()| check_rules(&settings, false));
         checked.map_err(|problems| refuse(problems.to_string().replace("limits.defaults.", "")))?;
         // The rules are left out: one for `erase` may quote a secret.

@@ -34,11 +34,17 @@ impl Division {
             let spans: u64 = snapshot.blocks_in(edge).map(|record| record.spans).sum();
             snapshot.thinned_until(edge).is_none() && spans <= EDGE_SPANS_MAX.min(limits.spans_max / 4)
         };
-        Self::of_range(intervals.window(), plan.cell_nanos(), can_scan)
+        Self::of_range(intervals.window(), plan.cell_nanos(), plan.since_unix_nanos(), can_scan)
     }
 
-    /// Cells are right-closed, so the first nanosecond of a range that begins with a cell is an edge too.
-    pub fn of_range(asked: TimeRange, cell_nanos: u64, can_scan: impl Fn(TimeRange) -> bool) -> Self {
+    /// Cells are right-closed, so the first nanosecond of a range that begins with a cell is an edge too. An edge that cannot
+    /// be scanned counts as its whole cell, or not at all if that cell has times before `since_unix_nanos`.
+    pub fn of_range(
+        asked: TimeRange,
+        cell_nanos: u64,
+        since_unix_nanos: u64,
+        can_scan: impl Fn(TimeRange) -> bool,
+    ) -> Self {
         let range = |start_unix_nanos, end_unix_nanos| TimeRange {
             start_unix_nanos,
             end_unix_nanos,
@@ -47,14 +53,17 @@ impl Division {
         let down = |nanos: u64| nanos - nanos % cell_nanos;
         let up = |nanos: u64| nanos.checked_next_multiple_of(cell_nanos).unwrap_or(down(nanos));
         let (mut first, mut last, mut edges, mut counted) = (up(start), down(end), Vec::new(), asked);
+        let is_first_cell_expired = down(start).saturating_add(1) < since_unix_nanos;
         if first > last {
             match can_scan(asked) {
                 true => edges.push(asked),
+                false if is_first_cell_expired => counted = range(end, end),
                 false => (first, last, counted) = (last, first, range(last, first)),
             }
         } else {
             match can_scan(range(start, first)) {
                 true => edges.push(range(start, first)),
+                false if is_first_cell_expired => counted.start_unix_nanos = first,
                 false => (first, counted.start_unix_nanos) = (down(start), down(start)),
             }
             if last < end {

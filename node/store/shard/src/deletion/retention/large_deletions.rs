@@ -37,11 +37,7 @@ impl LargeDrop {
     ) -> Self {
         let late_after = kept.saturating_add(LATE_AFTER + interval);
         let cutoff = unix_nanos.saturating_sub(u64::try_from(late_after.as_nanos()).unwrap_or(u64::MAX));
-        // The minimum retention is never delayed, because setting it is how a tenant is deleted.
-        let may_wait = kept > settings::limits::RETENTION_MIN.duration();
-        let late = blocks
-            .iter()
-            .filter(|record| may_wait && record.ages_from_unix_nanos() < cutoff);
+        let late = blocks.iter().filter(|record| record.ages_from_unix_nanos() < cutoff);
         Self {
             tenant: tenant.clone(),
             due: late.count(),

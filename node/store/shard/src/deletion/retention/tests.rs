@@ -249,8 +249,7 @@ fn a_sudden_expiry_is_a_large_drop() {
         (14 * DAY, now + YEAR, Some((10, 10)), "a year at once"),
         (7 * DAY, now, None, "two of ten blocks are below the threshold"),
         (6 * DAY, now, Some((3, 10)), "the retention was shortened"),
-        (HOUR, now, None, "the minimum retention is a deliberate deletion"),
-        (HOUR + 1, now, Some((9, 10)), "any longer retention is checked"),
+        (HOUR, now, Some((9, 10)), "the minimum retention is no exception"),
         (u64::MAX, now, None, "for ever"),
     ] {
         assert_eq!(large_drop(&catalog, kept, now), expected, "{why}");

@@ -173,6 +173,24 @@ impl Waits {
         (!is_large).then_some(now_unix_nanos)
     }
 
+    /// The ring time at which a wait without a length began, which is now unless it has begun before. `None` until a new leader
+    /// has loaded the log.
+    pub fn begin(&self, key: WaitKey, now_unix_nanos: u64) -> Option<u64> {
+        let mut state = self.state();
+        let log = state.log.as_mut()?;
+        let start = WaitStart {
+            unix_nanos: now_unix_nanos,
+            running: log.running,
+        };
+        Some(log.starts.entry(key).or_insert(start).unix_nanos)
+    }
+
+    pub fn end(&self, key: WaitKey) {
+        if let Some(log) = &mut self.state().log {
+            log.starts.remove(&key);
+        }
+    }
+
     /// Ends the waits of `cause` whose tenants or rules are gone.
     pub fn keep_only(&self, cause: Cause, in_effect: impl IntoIterator<Item = WaitKey>) {
         let in_effect = BTreeSet::from_iter(in_effect);

@@ -46,6 +46,7 @@ pub(super) struct Thin {
     #[prost(bytes, optional, tag = "4")] pub(super) block: Option<Vec<u8>>,
     #[prost(string, repeated, tag = "5")] pub(super) keep: Vec<String>,
     #[prost(double, optional, tag = "6")] pub(super) keep_percent: Option<f64>,
+    #[prost(fixed64, optional, tag = "7")] pub(super) classification: Option<u64>,
 }
 
 #[derive(Message)]

@@ -13,8 +13,8 @@ fn requests() -> Vec<LeaseRequest> {
     let jobs = [
         JobSpec::Merge { inputs: blocks.clone() },
         JobSpec::Index { tenant: tenant.clone(), old: Vec::new(), blocks: blocks.clone() },
-        JobSpec::Thin { block, keep: queries.clone(), keep_percent: 0.5 },
-        JobSpec::Thin { block, keep: Vec::new(), keep_percent: 0.0 },
+        JobSpec::Thin { block, keep: queries.clone(), keep_percent: 0.5, classification: None },
+        JobSpec::Thin { block, keep: Vec::new(), keep_percent: 0.0, classification: None },
         JobSpec::Erase { block, traces: traces.into(), erase: queries },
         JobSpec::Erase { block, traces: [].into(), erase: Vec::new() },
         JobSpec::Probe { blocks: Catalog::default(), traces: traces.into() },
@@ -63,6 +63,20 @@ fn responses() -> Vec<LeaseResponse> {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[test]
+fn thinning_by_a_tenants_classification_is_a_kind_that_release_0_6_refuses() {
+    let job = JobSpec::Thin {
+        block: BlockId(1),
+        keep: vec!["{ span:failed = true }".to_owned()],
+        keep_percent: 0.0,
+        classification: Some(u64::MAX),
+    };
+    assert!(encode_job(&job).0 > 12);
+    let (lease, revision) = (1, 2);
+    let request = LeaseRequest::Grant { lease, revision, job };
+    assert_eq!(LeaseRequest::decode(&request.encode()), Ok(request));
 }
 
 #[test]

@@ -319,3 +319,26 @@ async fn a_copy_stays_only_while_the_catalog_expects_its_object() {
         (vec![announced], 2)
     );
 }
+
+#[tokio::test]
+async fn a_cache_that_is_shrunk_or_switched_off_leaves_no_file_that_it_does_not_know() {
+    for capacity in [0, 1, PAGE_BYTES, 5 * PAGE_BYTES, 1 << 20] {
+        let fixture = Fixture::new();
+        let cache = fixture.open(1 << 30);
+        for start in 0..8 {
+            read_one(&cache, "a", start..start * PAGE_BYTES + 9).await;
+            adopt(&cache, start + 1).await;
+        }
+        drop(cache);
+        assert_eq!(fixture.files().len(), 24);
+        if capacity == 0 {
+            clear(fixture.dir.path()).unwrap();
+        } else {
+            let (cache, nothing) = (fixture.open(capacity), Arc::new(CatalogView::default()));
+            let store = crate::fixture::Fixture::new().store;
+            cache.keep_only(Objects::named(&nothing, &store)).await;
+            cache.keep_only_copies_in(|| nothing).await;
+        }
+        assert_eq!(fixture.files(), Vec::<PathBuf>::new(), "{capacity}");
+    }
+}
