@@ -67,14 +67,16 @@ pub(crate) fn section(settings: &NodeSettings) -> anyhow::Result<&BackupSettings
 pub async fn command(args: BackupArgs, out: &mut dyn Write) -> anyhow::Result<()> {
     let settings = settings::read(&args.config)?;
     let wanted = section(&settings)?;
-    let backup = object_store_client::open_backup(wanted)?;
+    let mut backup = object_store_client::open_backup(wanted)?;
     if args.list {
         return list(&backup, out).await;
     }
     if let Some(snapshot) = args.verify {
         return verify(&backup, snapshot, out).await;
     }
-    let (store, cluster) = open_store(&settings).await.context("the backup is unchanged")?;
+    let (mut store, cluster) = open_store(&settings).await.context("the backup is unchanged")?;
+    let guarded = Node::guard_backup(&settings, cluster, &mut store, &mut backup.store).await;
+    guarded.context("the backup is unchanged")?;
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let period = wanted.verified_within().duration();
     let run = Run {

@@ -2,7 +2,7 @@
 //! lost.
 //!
 //! **Invariant:** no block is written or deleted. A rebuild writes only into a data directory that belongs to no cluster,
-//! and the directory belongs to none until the rebuild is complete.
+//! and the directory belongs to none until the rebuild is complete. An interrupted rebuild can be run again.
 
 use std::io::Write;
 use std::path::PathBuf;

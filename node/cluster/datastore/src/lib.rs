@@ -65,6 +65,7 @@ use model::{BlockId, Clock};
 use object_store::ObjectStore;
 use settings::NodeSettings;
 use shard::recovery::rebuild::Report;
+use shard::store::Store;
 use wal::Wal;
 
 use admin_api::Admin;
@@ -186,7 +187,7 @@ impl Node {
     /// Rebuilds the cluster with the id `cluster` in an empty data directory, from the contents of its object store
     /// ([`shard::recovery::rebuild`]). The next [`Node::open`] starts that cluster.
     ///
-    /// Errors: the cluster is alive and `cluster.rebuild_force` is not set, or a step failed. A retry resumes at that step.
+    /// Errors: the cluster is alive and `cluster.rebuild_force` is not set, or a step failed. A retry begins again.
     #[boxed::future]
     pub async fn rebuild_from_store(
         context: &NodeContext,
@@ -197,7 +198,7 @@ impl Node {
         let settings = &context.settings;
         let former = storage::prefix_owner::newest(objects, &object_store_client::prefix(settings)).await?;
         if !settings.cluster.rebuild_force {
-            let dead = storage::prefix_owner::ensure_dead(settings, &**objects).await;
+            let dead = storage::prefix_owner::ensure_dead(settings, objects).await;
             dead.context("nothing was rebuilt; --force fences a running cluster")?;
         }
         let founding = membership::bootstrap_mode::rebuild_cluster(context, objects, cluster, &former).await?;
@@ -245,6 +246,25 @@ impl Node {
     /// Errors: the prefix has no owner, the owner's name differs from `node.cluster`, or the store is unreachable.
     pub async fn owner_of(settings: &NodeSettings, objects: &Arc<dyn ObjectStore>) -> anyhow::Result<u128> {
         storage::prefix_owner::of(objects, &object_store_client::prefix(settings), &settings.node.cluster).await
+    }
+
+    /// Makes `store` and `backup` refuse writes and deletions as soon as the prefix of `store` gets another owner than it has now.
+    ///
+    /// Errors: the prefix has no owner, its owner is not of `cluster`, or the store is unreachable.
+    #[boxed::future]
+    pub async fn guard_backup(
+        settings: &NodeSettings,
+        cluster: u128,
+        store: &mut Store,
+        backup: &mut Store,
+    ) -> anyhow::Result<()> {
+        use storage::prefix_owner::{OwnedStore, Owner, newest};
+        let epoch = newest(store.inner(), &store.path("")).await?.epoch();
+        let ownership = OwnedStore::for_command(settings, store.inner(), &Owner::new(cluster, None, epoch))?;
+        ownership.check().await?;
+        *backup = ownership.guard(backup);
+        *store = ownership.guard(store);
+        Ok(())
     }
 
     /// A generator of block ids, which sort by time and never repeat. The catalog refuses ids that are too old by the

@@ -69,3 +69,25 @@ async fn a_restored_cluster_has_its_own_copies_of_the_sources_blocks() {
     assert_eq!(drill.span_count().await, both);
     drill.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_restore_resumes_on_an_empty_data_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().join("store");
+    let source = start_with(&folder.path().join("source"), &settings(&store, ", prefix: one}")).await;
+    source.load(1).await;
+    let counted = source.span_count().await;
+    source.wait_until_flushed().await;
+    source.stop().await;
+    // The first attempt has claimed the prefix, or has only got as far as a claim that still wins.
+    let claim = format!("owner.json.claims/1-{:032x}.accept", 9);
+    for (prefix, written) in [("claimed", "owner.json"), ("claiming", &claim)] {
+        let file = store.join(prefix).join(written);
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(file, format!(r#"{{"cluster": "{:032x}", "fenceable": true}}"#, 7)).unwrap();
+        let copy = settings(&store, &format!(", prefix: {prefix}}}\ncluster: {{restore_from: one}}"));
+        let node = start_with(&folder.path().join(prefix), &copy).await;
+        assert_eq!(node.span_count().await, counted);
+        node.stop().await;
+    }
+}

@@ -8,6 +8,7 @@
 //! - The folder is the store until the commit, which renames its `owner.json`. Every step before it can be repeated or abandoned.
 //! - The bucket is written only while it has this cluster's marker. The marker is put only on a vacant prefix, and is deleted
 //!   after the commit, so an old copy of the folder never overwrites a bucket that is in use.
+//! - A move stops when a rebuild has fenced the prefix.
 //! - Every copy is read back and compared.
 
 use std::collections::BTreeMap;
@@ -27,6 +28,8 @@ use tokio::io::AsyncWriteExt as _;
 /// The folders of blocks, trace-id indexes and catalog checkpoints.
 pub const FOLDERS: [&str; 4] = ["l0", "blocks", "traces", "catalog"];
 const OWNER: &str = "owner.json";
+/// The folder in which each rebuild records that it has replaced an owner.
+pub const FENCES: &str = "fences";
 /// In the bucket: a copy of the folder's owner file, while the move is under way.
 pub const MARKER: &str = "moving.json";
 /// In the folder: the owner file after the commit, until the folder is emptied.
@@ -73,8 +76,10 @@ impl<'a> FolderMove<'a> {
         if let Some(owner) = self.owner()? {
             let (copied, stale) = self.copy_for(&owner).await?;
             for key in stale {
+                self.ensure_not_fenced().await?;
                 self.bucket.delete(&key).await?;
             }
+            self.ensure_not_fenced().await?;
             self.claim(OWNER, &owner).await?;
             std::fs::rename(self.folder.join(OWNER), self.folder.join(MOVED))?;
             std::fs::File::open(self.folder)?.sync_all()?;
@@ -90,12 +95,22 @@ impl<'a> FolderMove<'a> {
 
     /// Errors: the prefix has an owner or blocks, or cannot be listed.
     pub async fn ensure_vacant(&self) -> Result<()> {
-        let mut found = self.read(OWNER).await?.map(|_| Path::from(OWNER));
-        for folder in FOLDERS {
-            let first = self.bucket.list(Some(&folder.into())).try_next().await?;
-            found = found.or(first.map(|object| object.location));
-        }
-        match found {
+        let owner = self.read(OWNER).await?.map(|_| OWNER.to_owned());
+        self.refuse(owner.or(self.store().any_key_in(&FOLDERS).await?))?;
+        self.ensure_not_fenced().await
+    }
+
+    /// A move copies no fence, so a fence in the bucket means that a rebuild has taken the prefix.
+    async fn ensure_not_fenced(&self) -> Result<()> {
+        self.refuse(self.store().any_key_in(&[FENCES]).await?)
+    }
+
+    fn store(&self) -> Store {
+        Store::new(Arc::clone(&self.bucket), Path::default())
+    }
+
+    fn refuse(&self, found_key: Option<String>) -> Result<()> {
+        match found_key {
             Some(key) => bail!(
                 "the prefix \"{}\" is in use: it has {key}. Set another storage.prefix",
                 self.prefix
@@ -122,8 +137,7 @@ impl<'a> FolderMove<'a> {
 
     /// Writes the owner's record under `key`, unless it is there already.
     async fn claim(&self, key: &str, owner: &[u8]) -> Result<()> {
-        let store = Store::new(Arc::clone(&self.bucket), Path::default());
-        claims::create_once(&store, key, owner.to_vec().into(), rand::random()).await?;
+        claims::create_once(&self.store(), key, owner.to_vec().into(), rand::random()).await?;
         self.ensure_not_foreign(key, owner).await
     }
 
@@ -143,8 +157,12 @@ impl<'a> FolderMove<'a> {
         }
         self.claim(MARKER, owner).await?;
         self.ensure_not_foreign(OWNER, owner).await?;
+        self.ensure_not_fenced().await?;
         let source = LocalFileSystem::new_with_prefix(self.folder)?;
         let (mut missing, mut present) = (sizes(&source).await?, sizes(&*self.bucket).await?);
+        let listed = present.keys().map(Path::to_string).collect();
+        let deleted = self.store().absent(listed).await?;
+        present.retain(|key, _| !deleted.contains(key.as_ref()));
         // Objects never change.
         missing.retain(|key, size| present.remove(key) != Some(*size));
         let source = &source;
@@ -271,7 +289,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_prefix_in_use_is_left_alone_even_if_it_is_this_clusters() {
-        for (key, text) in [(OWNER, "7"), (OWNER, "8"), (MARKER, "8"), ("blocks/x", "")] {
+        for (key, text) in [
+            (OWNER, "7"),
+            (OWNER, "8"),
+            (MARKER, "8"),
+            ("blocks/x", ""),
+            ("fences/7", ""),
+        ] {
             let (folder, bucket) = (folder_with(&[(OWNER, b"7"), ("l0/a", b"a")]), Arc::new(InMemory::new()));
             bucket.put(&key.into(), text.into()).await.unwrap();
             let moving = FolderMove::new(folder.path(), bucket.clone(), Path::default());
@@ -281,6 +305,18 @@ mod tests {
             assert_eq!(keys(&*bucket).await, [key]);
             assert!(folder.path().join(OWNER).exists());
         }
+    }
+
+    #[tokio::test]
+    async fn a_move_deletes_nothing_of_a_cluster_that_was_rebuilt_from_its_copies() {
+        let (folder, bucket) = (folder_with(&[(OWNER, b"7"), ("l0/a", b"a")]), Arc::new(InMemory::new()));
+        let moving = FolderMove::new(folder.path(), bucket.clone(), Path::default());
+        moving.copy().await.unwrap();
+        for key in ["fences/7", "l0/new"] {
+            bucket.put(&key.into(), "8".into()).await.unwrap();
+        }
+        assert!(moving.finish().await.unwrap_err().to_string().contains("fences/7"));
+        assert_eq!(keys(&*bucket).await, ["fences/7", "l0/a", "l0/new", MARKER]);
     }
 
     #[tokio::test]

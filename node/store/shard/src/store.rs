@@ -25,6 +25,7 @@ pub mod claims;
 pub mod disk_cache;
 pub mod hedged_reads;
 pub mod incomplete_uploads;
+pub mod listing;
 pub mod range_cache;
 pub mod single_flight;
 pub mod transfer;
@@ -36,11 +37,9 @@ use std::sync::Arc;
 use block::{RangeReader, StoreReader};
 use bytes::Bytes;
 use catalog::{GroupKey, LogRange, ObjectId};
-use futures::StreamExt;
-use futures::stream::BoxStream;
 use model::{BlockId, Generation, LogIndex, ShardId, TenantId};
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, WriteMultipart};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, WriteMultipart};
 use tokio::io::AsyncReadExt as _;
 
 use crate::error::{CREATE, Error, Result, UPLOAD};
@@ -102,6 +101,11 @@ impl Store {
         }
     }
 
+    /// Replaces the client with another one for the same bucket.
+    pub fn with_inner(self, inner: Arc<dyn ObjectStore>) -> Self {
+        Self { inner, ..self }
+    }
+
     /// Enables listing of incomplete multipart uploads.
     pub fn with_uploads(mut self, uploads: Option<Arc<dyn Uploads>>) -> Self {
         self.uploads = uploads;
@@ -113,8 +117,12 @@ impl Store {
         Self { versions, ..self }
     }
 
-    pub(crate) fn versions(&self) -> Option<&dyn Versions> {
-        self.versions.as_deref()
+    pub fn uploads(&self) -> Option<&Arc<dyn Uploads>> {
+        self.uploads.as_ref()
+    }
+
+    pub fn versions(&self) -> Option<&Arc<dyn Versions>> {
+        self.versions.as_ref()
     }
 
     /// Enables [`crate::deletion::former_versions::soft_deleted_until`].
@@ -361,24 +369,6 @@ impl Store {
             Err(source) => Err(Error::store("delete", &path)(source)),
         }
     }
-
-    /// Every object below a part of the prefix, as (key relative to the prefix, metadata).
-    pub fn list(&self, below: &str) -> BoxStream<'static, Result<(String, ObjectMeta)>> {
-        let root = self.path(below);
-        let depth = self.prefix.parts().count();
-        let listed = self.inner.list(Some(&root));
-        Box::pin(listed.map(move |meta| {
-            let meta = meta.map_err(Error::store("list", &root))?;
-            Ok((Path::from_iter(meta.location.parts().skip(depth)).to_string(), meta))
-        }))
-    }
-
-    /// Lists the objects of blocks and trace-id indexes, one key prefix after the other.
-    pub(crate) fn list_data(&self) -> BoxStream<'_, Result<(String, ObjectMeta)>> {
-        futures::stream::iter(["l0", "blocks", "traces"])
-            .flat_map(|folder| self.list(folder))
-            .boxed()
-    }
 }
 
 /// The object id in a key; `None` unless the key is exactly one that [`Store`] generates.
@@ -392,6 +382,11 @@ pub(crate) fn object_of(key: &str) -> Option<ObjectId> {
         _ => false,
     };
     (is_version_7 && is_ours).then_some(object)
+}
+
+/// Whether the key is that of a merged block.
+pub(crate) fn is_merged(key: &str) -> bool {
+    key.starts_with("blocks/") && !key.starts_with(IMPORTED_PREFIX)
 }
 
 /// Parses the log range from the key of a flushed object.
@@ -411,6 +406,8 @@ pub(crate) fn flushed_range(key: &str) -> Option<LogRange> {
 
 #[cfg(test)]
 mod tests {
+    use futures::StreamExt as _;
+
     use super::*;
 
     #[tokio::test]

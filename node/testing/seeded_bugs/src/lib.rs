@@ -122,6 +122,20 @@ seeded_bugs! {
     ReadsNoFence = "reads-no-fence",
     /// A rebuilt catalog continues the revisions of the fenced one.
     RebuildKeepsRevision = "rebuild-keeps-revision",
+    /// A purge trusts `owner.json`, although a fence names a newer owner.
+    PurgeIgnoresFences = "purge-ignores-fences",
+    /// A purge checks the owner only before it begins.
+    PurgeChecksOnce = "purge-checks-once",
+    /// A rebuild that is not forced keeps the catalog that it read before its fence.
+    RebuildReadsOnce = "rebuild-reads-once",
+    /// A rebuild gives up when the claim of a killed rebuild wins the fence.
+    RebuildBlamesDeadRival = "rebuild-blames-dead-rival",
+    /// A rebuild adds its catalog to the one that a killed rebuild has left in the log.
+    RebuildKeepsPartialLog = "rebuild-keeps-partial-log",
+    /// The garbage collector takes a deleted object that is still listed for an unknown one.
+    CollectorTrustsListing = "collector-trusts-listing",
+    /// Every listed object is taken to exist.
+    TrustsListings = "trusts-listings",
 }
 
 #[cfg(feature = "on")]

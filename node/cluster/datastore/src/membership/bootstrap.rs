@@ -3,7 +3,8 @@
 //!
 //! Invariants: a disk belongs to one cluster permanently, and the cluster id is persisted ([`identity`]) before
 //! anything is acknowledged. A cluster that has lost all its disks is bootstrapped again under the same id
-//! ([`rebuild_from_store`]). Its catalog is restored first, so an interrupted rebuild leaves no bootstrapped cluster.
+//! ([`rebuild_from_store`]). The disk belongs to that cluster only after the last step, and a repeated attempt begins with an
+//! empty ring.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use catalog::Catalog;
 use consensus::ring::{Body, HashRange, NodeRecord, NodeState, RingMachine, ShardRecord};
 use consensus::{GroupId, Groups, Kind};
 use model::{Generation, ShardId};
+use seeded_bugs::SeededBug;
 use shard::recovery::rebuild::Rebuilt;
 
 use super::bootstrap_mode::NewCluster;
@@ -46,6 +48,9 @@ pub(crate) async fn open_ring(
 ) -> anyhow::Result<Arc<RingClient>> {
     let settings = &context.settings;
     let data_dir = settings.node.data_dir.as_path();
+    if let Some(founding) = &founding {
+        discard_interrupted_attempt(groups, founding).await?;
+    }
     let (machine, view) = RingMachine::new();
     let answers = machine.results();
     let group = match groups.open(GroupId::Ring, machine).await {
@@ -145,13 +150,14 @@ pub(crate) async fn open_ring(
 
 /// Bootstraps a cluster again on an empty disk, from the contents of its object store.
 ///
-/// Errors: a write failed. A retry resumes at that step.
+/// Errors: a write failed. A retry begins again.
 pub(crate) async fn rebuild_from_store(
     context: &NodeContext,
     groups: &Groups,
     founding: &NewCluster,
 ) -> anyhow::Result<()> {
     let settings = &context.settings;
+    discard_interrupted_attempt(groups, founding).await?;
     let (machine, view) = RingMachine::new();
     let answers = machine.results();
     let group = groups.open(GroupId::Ring, machine).await?;
@@ -173,6 +179,17 @@ pub(crate) async fn rebuild_from_store(
     }
     founding.records.restore(&ring).await?;
     identity::store_cluster_id(&settings.node.data_dir, founding.cluster)
+}
+
+/// Deletes the ring that an interrupted rebuild or restore has left. Its catalog is outdated, and has other ids for the same blocks.
+///
+/// A disk with the log of a shard has served spans, and has only lost its cluster id. Its ring stays.
+async fn discard_interrupted_attempt(groups: &Groups, founding: &NewCluster) -> anyhow::Result<()> {
+    let has_shards = groups.on_disk().iter().any(|group| *group != GroupId::Ring);
+    if founding.rebuilt.is_some() && !has_shards && !seeded_bugs::is(SeededBug::RebuildKeepsPartialLog) {
+        groups.delete(GroupId::Ring).await?;
+    }
+    Ok(())
 }
 
 /// Bootstraps a single-node cluster that holds all shards, with the rebuilt catalog if there is one.

@@ -5,7 +5,8 @@
 //! - A new cluster claims its prefix before it is bootstrapped, with an id that it has stored. After a crash it resumes with that.
 //! - A rebuild requires an explicit setting (`cluster.rebuild`), a prefix that has an owner, and that no node of that
 //!   owner responds at any join address or to a ping in the object store. It fences the former nodes, but only once the
-//!   catalog has proved readable.
+//!   catalog has proved readable. It then waits for their lease to end, and reads the catalog again.
+//! - A restore that was interrupted resumes on an empty disk too, as a rebuild that needs no setting ([`is_restore_unfinished`]).
 //! - A new cluster may start with another cluster's blocks (`cluster.restore_from`), or with a backup (`backup.restore`). It
 //!   claims its own prefix before it copies, and writes nothing below the source prefix. Of a backup it takes only the catalog
 //!   here, and [`crate::storage::repairs`] copies the blocks while it serves.
@@ -16,23 +17,22 @@ use std::time::Duration;
 use admin_protocol::RESTORE_FAILED;
 use anyhow::{Context as _, bail, ensure};
 use catalog::CatalogView;
-use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStore;
 use object_store::path::Path;
 use seeded_bugs::SeededBug;
 use settings::NodeSettings;
 use settings::backup::BackupSettings;
-use shard::cataloging::catalog_checkpoint::has_root;
+use shard::cataloging::catalog_checkpoint::{has_root, revisions};
 use shard::error::refusals;
 use shard::recovery::backup::{BackupError, Restore};
-use shard::recovery::rebuild::{RebuildOptions, Rebuilt, rebuild};
+use shard::recovery::rebuild::{Confirmation, RebuildOptions, Rebuilt, rebuild_confirming};
 use shard::recovery::restore::{RestoreRecord, restore};
 use shard::store::Store;
 
 use super::identity;
 use crate::Node;
 use crate::storage::policies::Backup;
-use crate::storage::prefix_owner::{self, Owner};
+use crate::storage::prefix_owner::{self, OwnedStore, Owner};
 use context::NodeContext;
 use peer::PeerTransport;
 
@@ -80,131 +80,78 @@ pub(crate) async fn for_empty_disk(
 ) -> anyhow::Result<Option<NewCluster>> {
     let settings = &context.settings;
     let (cluster, name) = (&settings.cluster, &settings.node.cluster);
-    let lost = match peers.filter(|_| !cluster.join.is_empty()) {
-        None => {
-            let lost = match cluster.rebuild {
-                true => prefix_owner::of(objects, prefix, name).await.ok(),
-                false => None,
-            };
-            let Some(lost) = lost else {
-                return found_standalone(context, objects, prefix).await.map(Some);
-            };
-            lost
-        }
-        Some(_) if cluster.founder.is_none() || cluster.founder != cluster.name => {
-            prefix_owner::check_name(&**objects, prefix, name).await?;
-            return Ok(None);
-        }
-        Some(peers) => {
-            // Persist the id first: after a crash between claiming the prefix and bootstrapping, the node resumes with the
-            // same id.
-            let id = identity::founding(&settings.node.data_dir)?;
-            if prefix_owner::take(objects, prefix, id, name).await? {
-                return Ok(Some(match RestoreSource::of(settings) {
-                    Some(source) => restore_cluster(context, objects, prefix, source, id).await?,
-                    None => NewCluster::new(id),
-                }));
-            }
-            let owner = prefix_owner::of(objects, prefix, name).await?;
-            if any_member_responds(peers, &cluster.join, owner).await {
-                return Ok(None);
-            }
-            if !cluster.rebuild {
-                prefix_owner::ensure_dead(settings, &**objects).await?;
-                bail!(
-                    "the prefix \"{prefix}\" of the object store belongs to cluster {owner:032x}, this disk is empty, \
-                     and no node of that cluster answers: start one that has its disk; if all are lost, \
-                     cluster.rebuild or `vivace catalog rebuild` rebuilds the cluster from the object store"
-                );
-            }
-            owner
-        }
-    };
-    let former = prefix_owner::newest(objects, prefix).await?;
-    if cluster.rebuild_unattended {
-        prefix_owner::ensure_fenceable(&**objects, prefix, lost).await?;
+    let peers = peers.filter(|_| !cluster.join.is_empty());
+    if peers.is_some() && (cluster.founder.is_none() || cluster.founder != cluster.name) {
+        prefix_owner::check_name(&**objects, prefix, name).await?;
+        return Ok(None);
     }
-    if !cluster.rebuild_force {
-        prefix_owner::ensure_dead(settings, &**objects)
-            .await
-            .context("cluster.rebuild_force is not set")?;
+    let source = RestoreSource::of(settings);
+    // Persist the id first: after a crash between claiming the prefix and bootstrapping, the node resumes with the same id.
+    let id = identity::founding(&settings.node.data_dir)?;
+    match prefix_owner::take(objects, prefix, id, name).await {
+        Ok(true) => return found(context, objects, source, id).await.map(Some),
+        Ok(false) => {}
+        // Spans wait in the log, and the node claims the prefix before its first write.
+        Err(error) if peers.is_none() && source.is_none() && refusals::is_full(error.as_ref()) => {
+            return Ok(Some(NewCluster::new(id)));
+        }
+        Err(error) => return Err(error),
+    }
+    let lost = prefix_owner::of(objects, prefix, name).await?;
+    if let Some(peers) = peers
+        && any_member_responds(peers, &cluster.join, lost).await
+    {
+        return Ok(None);
+    }
+    let former = prefix_owner::newest(objects, prefix).await?;
+    let store = Store::new(Arc::clone(objects), prefix.clone());
+    if cluster.rebuild {
+        if cluster.rebuild_unattended {
+            prefix_owner::ensure_fenceable(&**objects, prefix, lost).await?;
+        }
+        if !cluster.rebuild_force {
+            let dead = prefix_owner::ensure_dead(settings, objects).await;
+            dead.context("cluster.rebuild_force is not set")?;
+        }
+    } else {
+        prefix_owner::ensure_dead(settings, objects).await.with_context(|| {
+            let owner = former.owner_id();
+            format!("this data directory is new, and its prefix belongs to cluster {owner}")
+        })?;
+        if source.is_none() || !is_restore_unfinished(&store, peers).await? {
+            if peers.is_none() {
+                prefix_owner::ensure_vacant(objects, prefix).await?;
+            }
+            bail!(
+                "the prefix \"{prefix}\" of the object store belongs to cluster {lost:032x}, this disk is empty, \
+                 and no node of that cluster answers: start one that has its disk; if all are lost, \
+                 cluster.rebuild or `vivace catalog rebuild` rebuilds the cluster from the object store"
+            );
+        }
     }
     tracing::warn!(
         cluster = format!("{lost:032x}"),
         "all disks of the cluster are lost; rebuilding it from the object store"
     );
-    let store = Store::new(Arc::clone(objects), prefix.clone());
-    // The cluster lost its disks while it was still restoring.
-    if let Some(source) = RestoreSource::of(settings)
-        && !has_root(&store).await?
-        && may_replace(&store).await?
-    {
-        let mut restored = restore_cluster(context, objects, prefix, source, lost).await?;
-        restored.begin_epoch(fence(context, objects, &former).await?)?;
-        return Ok(Some(restored));
-    }
-    rebuild_cluster(context, objects, lost, &former).await.map(Some)
+    let taking_over = Box::pin(take_over(context, objects, lost, &former, source));
+    taking_over.await.map(Some)
 }
 
-/// Claims the prefix for a node that has no cluster to join.
-async fn found_standalone(
+/// The first contents of the cluster `id`, which has claimed a vacant prefix.
+async fn found(
     context: &NodeContext,
     objects: &Arc<dyn ObjectStore>,
-    prefix: &Path,
+    source: Option<RestoreSource<'_>>,
+    id: u128,
 ) -> anyhow::Result<NewCluster> {
+    let Some(source) = source else {
+        return Ok(NewCluster::new(id));
+    };
     let settings = &context.settings;
-    let (id, source) = (
-        identity::founding(&settings.node.data_dir)?,
-        RestoreSource::of(settings),
-    );
-    if prefix_owner::of_any_name(objects, prefix).await.ok() != Some(id) {
-        ensure_vacant(context, objects, prefix).await?;
-    }
-    match prefix_owner::take(objects, prefix, id, &settings.node.cluster).await {
-        Ok(true) => {}
-        Ok(false) => {
-            ensure_vacant(context, objects, prefix).await?;
-            bail!("another cluster has claimed the prefix \"{prefix}\" of the object store");
-        }
-        // Spans wait in the log, and the node claims the prefix before its first write.
-        Err(error) if source.is_none() && refusals::is_full(error.as_ref()) => {}
-        Err(error) => return Err(error),
-    }
-    match source {
-        Some(source) => restore_cluster(context, objects, prefix, source, id).await,
-        None => Ok(NewCluster::new(id)),
-    }
-}
-
-/// [`prefix_owner::ensure_vacant`], which advises a rebuild only if the owner is not alive.
-async fn ensure_vacant(context: &NodeContext, objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<()> {
-    if let Some(owner) = prefix_owner::find(objects, prefix).await.context("object store")? {
-        let dead = prefix_owner::ensure_dead(&context.settings, &**objects).await;
-        dead.with_context(|| {
-            format!(
-                "this data directory is new, and its prefix belongs to cluster {}",
-                owner.owner_id()
-            )
-        })?;
-    }
-    prefix_owner::ensure_vacant(&**objects, prefix).await
-}
-
-/// Takes the prefix from the cluster's former nodes, and returns the new epoch once they have stopped writing.
-async fn fence(context: &NodeContext, objects: &Arc<dyn ObjectStore>, former: &Owner) -> anyhow::Result<u64> {
-    let (settings, now) = (&context.settings, context.clock.unix_nanos());
-    let epoch = prefix_owner::take_over(
-        objects,
-        &object_store_client::prefix(settings),
-        former,
-        &settings.node.cluster,
-        now,
-    )
-    .await?;
-    if settings.cluster.rebuild_force {
-        tokio::time::sleep(prefix_owner::notice_time(settings)).await;
-    }
-    Ok(epoch)
+    let ownership = OwnedStore::for_command(settings, objects, &Owner::new(id, None, None))?;
+    let target = ownership.guard(&Store::new(Arc::clone(objects), object_store_client::prefix(settings)));
+    let restoring = Box::pin(restore_cluster(context, &target, source, id));
+    ownership.keep_while(settings, restoring).await
 }
 
 /// Reads a cluster from its object store, and fences the nodes of `former`, which is the owner that was found dead.
@@ -214,8 +161,57 @@ pub(crate) async fn rebuild_cluster(
     cluster: u128,
     former: &Owner,
 ) -> anyhow::Result<NewCluster> {
-    let store = Store::new(Arc::clone(objects), object_store_client::prefix(&context.settings));
-    let (mut rebuilt, mut records) = read_cluster(context, &store, cluster).await.map_err(|error| {
+    Box::pin(take_over(context, objects, cluster, former, None)).await
+}
+
+/// [`rebuild_cluster`], which resumes the restore from `source` if the cluster has lost its disks before its first root.
+async fn take_over(
+    context: &NodeContext,
+    objects: &Arc<dyn ObjectStore>,
+    cluster: u128,
+    former: &Owner,
+    source: Option<RestoreSource<'_>>,
+) -> anyhow::Result<NewCluster> {
+    let settings = &context.settings;
+    let store = Store::new(Arc::clone(objects), object_store_client::prefix(settings));
+    let before_fence = match source_to_resume(&store, source).await? {
+        Some(source) => {
+            source.ensure_readable(objects).await?;
+            None
+        }
+        None => Some(read_before_fence(context, &store, cluster).await?),
+    };
+    let owner = prefix_owner::take_over(settings, objects, former, context.clock.unix_nanos()).await?;
+    let ownership = OwnedStore::for_command(settings, objects, &owner)?;
+    let store = ownership.guard(&store);
+    let reads_once = seeded_bugs::is(SeededBug::RebuildReadsOnce) && !settings.cluster.rebuild_force;
+    let outdated = before_fence.filter(|_| reads_once);
+    let reading = Box::pin(async {
+        if let Some(outdated) = outdated {
+            return Ok(outdated);
+        }
+        // An owner that has missed the ping may be running again, and flushes until its lease ends.
+        tracing::info!("waiting until the former nodes can no longer write");
+        tokio::time::sleep(prefix_owner::notice_time(settings)).await;
+        match source_to_resume(&store, source).await? {
+            Some(source) => restore_cluster(context, &store, source, cluster).await,
+            None => {
+                let read = read_cluster(context, &store, cluster, Confirmation::AllBlocks).await;
+                read.context("the former nodes are fenced, but the rebuild has failed; run it again")
+            }
+        }
+    });
+    let mut rebuilt = ownership.keep_while(settings, reading).await?;
+    let report = rebuilt.rebuilt.as_ref().map(|rebuilt| &rebuilt.report);
+    tracing::info!(?report, "the catalog was read from the object store");
+    rebuilt.begin_epoch(owner.epoch().context("a rebuild has an epoch")?)?;
+    Ok(rebuilt)
+}
+
+/// Proves that the catalog is readable, while the former nodes can still go on.
+async fn read_before_fence(context: &NodeContext, store: &Store, cluster: u128) -> anyhow::Result<NewCluster> {
+    let read = read_cluster(context, store, cluster, Confirmation::NewBlocks).await;
+    read.map_err(|error| {
         let advice = match &error {
             shard::Error::Checkpoint { .. } => {
                 "; cluster.rebuild_without_root, or `vivace catalog rebuild --without-root`, rebuilds without the \
@@ -224,27 +220,22 @@ pub(crate) async fn rebuild_cluster(
             _ => "",
         };
         anyhow::Error::new(error).context(format!("the rebuild failed, and nothing was written{advice}"))
-    })?;
-    let epoch = fence(context, objects, former).await?;
-    if context.settings.cluster.rebuild_force {
-        // The former nodes may have flushed until they were fenced.
-        (rebuilt, records) = read_cluster(context, &store, cluster).await?;
-    }
-    tracing::info!(report = ?rebuilt.report, "the catalog was read from the object store");
-    let mut rebuilt = NewCluster {
-        cluster,
-        rebuilt: Some(rebuilt),
-        records,
-    };
-    rebuilt.begin_epoch(epoch)?;
-    Ok(rebuilt)
+    })
 }
 
-async fn read_cluster(context: &NodeContext, store: &Store, cluster: u128) -> shard::Result<(Rebuilt, Backup)> {
+async fn read_cluster(
+    context: &NodeContext,
+    store: &Store,
+    cluster: u128,
+    confirmation: Confirmation,
+) -> shard::Result<NewCluster> {
     let (options, new_block_id) = (options(context), Node::block_ids(Arc::clone(&context.clock)));
-    let rebuilt = rebuild(store, cluster, options, &*new_block_id).await?;
-    let records = Backup::read(store, rebuilt.catalog.view(), options.without_root).await?;
-    Ok((rebuilt, records))
+    let rebuilt = rebuild_confirming(store, cluster, options, confirmation, &*new_block_id).await?;
+    Ok(NewCluster {
+        cluster,
+        records: Backup::read(store, rebuilt.catalog.view(), options.without_root).await?,
+        rebuilt: Some(rebuilt),
+    })
 }
 
 fn options(context: &NodeContext) -> RebuildOptions {
@@ -254,6 +245,7 @@ fn options(context: &NodeContext) -> RebuildOptions {
 }
 
 /// The origin of a new cluster's first blocks.
+#[derive(Clone, Copy)]
 enum RestoreSource<'a> {
     /// Another prefix of the same bucket.
     Prefix(&'a str),
@@ -270,15 +262,60 @@ impl<'a> RestoreSource<'a> {
             .map(Self::Prefix)
             .or(backup.map(Self::Backup))
     }
+
+    /// Writes nothing.
+    async fn ensure_readable(self, objects: &Arc<dyn ObjectStore>) -> anyhow::Result<()> {
+        match self {
+            Self::Prefix(source) => {
+                let owner = prefix_owner::newest(objects, &Path::from(source)).await;
+                owner.map(drop).with_context(|| copy_failure(source))
+            }
+            Self::Backup(backup) => {
+                let opened = object_store_client::open_backup(backup).context(RESTORE_FAILED)?;
+                match opened.open(backup.restore_number()).await {
+                    Err(BackupError::NoSnapshot) if backup.restores_automatically() => Ok(()),
+                    contents => contents.map(drop).context(RESTORE_FAILED),
+                }
+            }
+        }
+    }
 }
 
-/// Whether a restore may take a prefix that has an owner but no root. Any blocks but its own copies would become orphans.
-async fn may_replace(store: &Store) -> shard::Result<bool> {
-    let has_blocks = store.list("l0").chain(store.list("blocks")).try_next().await?.is_some();
-    Ok(!has_blocks
-        || RestoreRecord::read(store)
-            .await?
-            .is_some_and(|record| record.is_under_way()))
+/// Returns `source` if a restore may fill a prefix that has an owner. The prefix must have no root, and no blocks but the copies
+/// of an earlier attempt.
+async fn source_to_resume<'a>(
+    store: &Store,
+    source: Option<RestoreSource<'a>>,
+) -> shard::Result<Option<RestoreSource<'a>>> {
+    if source.is_none() || has_root(store).await? {
+        return Ok(None);
+    }
+    // The copy of a prefix is finished before its cluster starts and writes the first root.
+    let is_copy = |record: &RestoreRecord| record.is_finished && record.snapshot.is_none() && !record.found_nothing;
+    let record = RestoreRecord::read(store).await?;
+    let may_replace = record.is_some_and(|record| record.is_under_way() || is_copy(&record))
+        || store.any_key_in(&["l0", "blocks"]).await?.is_none();
+    Ok(source.filter(|_| may_replace))
+}
+
+/// Whether the prefix's owner has stopped during its restore, so that a node with the same settings may take its place.
+///
+/// A node with `peers` does so only if the cluster has not started: otherwise their disks may hold unflushed spans.
+async fn is_restore_unfinished(store: &Store, peers: Option<&PeerTransport>) -> shard::Result<bool> {
+    let newest_revision = revisions(store).await?.last().copied();
+    Ok(match (RestoreRecord::read(store).await?, newest_revision) {
+        (None, None) => store.any_key_in(&["l0", "blocks"]).await?.is_none(),
+        (None, Some(_)) => false,
+        (Some(record), None) if record.found_nothing => {
+            peers.is_none() && store.any_key_in(&["l0", "blocks"]).await?.is_none()
+        }
+        (Some(_), None) => true,
+        (Some(record), Some(_)) => peers.is_none() && record.is_under_way(),
+    })
+}
+
+fn copy_failure(source: &str) -> String {
+    format!("cluster.restore_from: the blocks below \"{source}\" cannot be copied")
 }
 
 /// Copies the blocks of `source` for a new cluster, or for one whose bootstrapping was interrupted.
@@ -286,18 +323,15 @@ async fn may_replace(store: &Store) -> shard::Result<bool> {
 /// Errors: the blocks cannot be copied. A retry resumes the restore.
 async fn restore_cluster(
     context: &NodeContext,
-    objects: &Arc<dyn ObjectStore>,
-    prefix: &Path,
+    target: &Store,
     source: RestoreSource<'_>,
     cluster: u128,
 ) -> anyhow::Result<NewCluster> {
     match source {
-        RestoreSource::Prefix(source) => restore_prefix(context, objects, prefix, source, cluster).await,
+        RestoreSource::Prefix(source) => restore_prefix(context, target, source, cluster).await,
         RestoreSource::Backup(backup) => {
-            let target = Store::new(Arc::clone(objects), prefix.clone());
-            restore_backup(context, backup, &target, cluster)
-                .await
-                .context(RESTORE_FAILED)
+            let restored = restore_backup(context, backup, target, cluster).await;
+            restored.context(RESTORE_FAILED)
         }
     }
 }
@@ -358,37 +392,29 @@ pub(crate) async fn check_unowned(settings: &NodeSettings, objects: &Arc<dyn Obj
          in backup.storage, and an empty one in storage"
     );
     let is_founder = settings.cluster.join.is_empty() || settings.cluster.founder == settings.cluster.name;
-    if let Some(RestoreSource::Backup(backup)) = RestoreSource::of(settings).filter(|_| is_founder) {
-        let opened = object_store_client::open_backup(backup).context(RESTORE_FAILED)?;
-        match opened.open(backup.restore_number()).await {
-            Err(BackupError::NoSnapshot) if backup.restores_automatically() => {}
-            contents => drop(contents.context(RESTORE_FAILED)?),
-        }
+    match RestoreSource::of(settings).filter(|_| is_founder) {
+        Some(source @ RestoreSource::Backup(_)) => source.ensure_readable(objects).await,
+        _ => Ok(()),
     }
-    Ok(())
 }
 
-async fn restore_prefix(
-    context: &NodeContext,
-    objects: &Arc<dyn ObjectStore>,
-    prefix: &Path,
-    source: &str,
-    cluster: u128,
-) -> anyhow::Result<NewCluster> {
+async fn restore_prefix(context: &NodeContext, to: &Store, source: &str, cluster: u128) -> anyhow::Result<NewCluster> {
+    // The copies are requests of the source's client, so that client must be the target's guarded one.
+    let (objects, prefix) = (to.inner(), to.path(""));
     let from = Path::from(source);
-    if from == *prefix {
+    if from == prefix {
         bail!("cluster.restore_from and storage.prefix are both \"{prefix}\": a new cluster needs a prefix of its own");
     }
-    let failure = || format!("cluster.restore_from: the blocks below \"{source}\" cannot be copied");
+    let failure = || copy_failure(source);
     let owner = prefix_owner::of_any_name(objects, &from).await.with_context(failure)?;
     tracing::info!(
         source,
         owner = format!("{owner:032x}"),
         "copying the blocks of another cluster"
     );
-    let [from, to] = [&from, prefix].map(|prefix| Store::new(Arc::clone(objects), prefix.clone()));
+    let from = Store::new(Arc::clone(objects), from);
     let new_block_id = Node::block_ids(Arc::clone(&context.clock));
-    let rebuilt = restore(&from, &to, owner, options(context), &*new_block_id).await;
+    let rebuilt = restore(&from, to, owner, options(context), &*new_block_id).await;
     let rebuilt = rebuilt.with_context(failure)?;
     tracing::info!(report = ?rebuilt.report, "the blocks were copied");
     let records = Backup::read(&from, rebuilt.catalog.view(), options(context).without_root).await;

@@ -22,6 +22,7 @@ use tokio::time::sleep;
 use super::Storage;
 use super::bucket_watch::BucketWatch;
 use super::housekeeping::set_notice;
+use super::prefix_owner::OwnedStore;
 use crate::membership::ring::RingClient;
 use crate::{Background, Node};
 use context::NodeContext;
@@ -82,6 +83,7 @@ pub(super) fn start(
         context: context.clone(),
         ring: Arc::clone(ring),
         source: storage.stored.store.clone(),
+        ownership: Arc::clone(&storage.stored.ownership),
         fallback: Arc::clone(fallback),
         bucket,
         status: storage.backup.clone(),
@@ -94,6 +96,7 @@ struct Schedule {
     context: NodeContext,
     ring: Arc<RingClient>,
     source: Store,
+    ownership: Arc<OwnedStore>,
     fallback: Arc<Fallback>,
     bucket: Arc<BucketWatch>,
     status: BackupStatus,
@@ -160,7 +163,8 @@ impl Schedule {
     }
 
     async fn run_if_due(&self) -> anyhow::Result<Turn> {
-        let backup = self.fallback.backup().map_err(anyhow::Error::msg)?;
+        let mut backup = self.fallback.backup().map_err(anyhow::Error::msg)?;
+        backup.store = self.ownership.guard(&backup.store);
         let registration = Registration::read(&self.source, &backup.location)
             .await?
             .unwrap_or_default();

@@ -4,7 +4,8 @@
 //! cluster or from a node that restarted with an empty disk, would therefore delete the first catalog's blocks. So:
 //! - A cluster is bootstrapped only on a prefix without an owner and without blocks ([`ensure_vacant`]). The first
 //!   cluster claims the prefix ([`take`]), which needs no conditional write ([`claims`]).
-//! - Nothing is written or deleted below a prefix unless its owner was this cluster a moment ago ([`OwnedStore`]).
+//! - Nothing is written or deleted below a prefix, or in its backup, unless its owner was this cluster a moment ago
+//!   ([`OwnedStore`]). Nodes and commands use the same check ([`Records`]).
 //! - A rebuild keeps the cluster's id and raises its *epoch*, a fencing token ([`take_over`]). Nodes of a lower epoch
 //!   are fenced. It records that in `<prefix>/fences/<former owner id>` too, which no owner writes: where the store ignores
 //!   the condition of [`replace`], a slow renewal brings the former file back, but lifts no fence.
@@ -12,36 +13,38 @@
 //! - An owner shows that it is alive by deleting `<prefix>/ping` ([`is_alive`]). That needs no common clock and no
 //!   regular write, of which a bucket with versioning would keep every one.
 //! - An owner whose file lacks `fenceable` knows neither pings nor epochs, so an unattended rebuild refuses it ([`ensure_fenceable`]).
-//! - Without the file, the catalog's newest root names the owner.
+//! - Without the file, the fences and the catalog's newest root name the owner.
 //! - The owner's name (`node.cluster`) is fixed: a node configured with another name neither joins nor starts.
 //! - An unreachable store does not prevent startup: acknowledged spans wait in the log.
 
+mod guarded;
 mod owned_store;
+mod records;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin_protocol::{OWNER_HIBERNATED, OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
 use anyhow::{Context as _, bail, ensure};
-use futures::stream::StreamExt as _;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode, Result, UpdateVersion};
-use object_store_client::folder_move::FOLDERS;
+use object_store_client::folder_move::{FENCES, FOLDERS};
+use seeded_bugs::SeededBug;
 use serde::{Deserialize, Serialize};
 use settings::NodeSettings;
 use settings::storage::StorageType;
-use shard::cataloging::catalog_checkpoint::cluster_of_newest;
 use shard::store::{Store, claims};
 use tokio::time::Instant;
 
-pub(crate) use self::owned_store::{Owned, OwnedStore, PrefixClaim};
+pub(crate) use self::owned_store::{OwnedStore, PrefixClaim};
+pub(crate) use self::records::Records;
+use self::records::successor;
 
 /// Ten times the size of the file that we write.
 const OWNER_BYTES_MAX: u64 = 4 << 10;
 /// How long startup waits to learn the prefix's owner.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
-const OWNER: &str = "owner.json";
-pub(super) const FENCES: &str = "fences";
+pub(super) const OWNER: &str = "owner.json";
 /// The least distance between two epochs. An epoch's catalog begins at that revision, and must not reach the next one's.
 const EPOCH_STEP: u64 = 1_000_000_000;
 /// The former epoch's renewals are an hour apart, so they fail few attempts to replace the file.
@@ -58,7 +61,12 @@ pub(crate) fn check_interval(settings: &NodeSettings) -> Duration {
     })
 }
 
-/// The time after which a running node has made a check, even if one failed.
+/// How long a check of the owner allows writes and deletions.
+pub(crate) fn lease(settings: &NodeSettings) -> Duration {
+    check_interval(settings) * 2
+}
+
+/// The time after which a running node has made a check, even if one failed, and after which a [`lease`] has ended.
 pub(crate) fn notice_time(settings: &NodeSettings) -> Duration {
     check_interval(settings) * 5 / 2
 }
@@ -82,6 +90,9 @@ pub(crate) struct Owner {
     /// The version of the object that this was read from.
     #[serde(skip)]
     version: Option<UpdateVersion>,
+    /// Only a root is left of this owner. `epoch` is its revision, which is less than [`EPOCH_STEP`] above the true epoch.
+    #[serde(skip)]
+    is_epoch_estimated: bool,
 }
 
 impl Owner {
@@ -93,7 +104,45 @@ impl Owner {
             fenceable: true,
             hibernated_unix_nanos: None,
             version: None,
+            is_epoch_estimated: false,
         }
+    }
+
+    /// The reverse of [`Owner::owner_id`].
+    pub(crate) fn of_id(id: &str) -> Option<Self> {
+        let (cluster, epoch) = match id.split_once('-') {
+            Some((cluster, epoch)) => (cluster, Some(epoch.parse().ok()?)),
+            None => (id, None),
+        };
+        let owner = Self::new(u128::from_str_radix(cluster, 16).ok()?, None, epoch);
+        (owner.owner_id() == id).then_some(owner)
+    }
+
+    /// The owner whose fence has this key; `None` for any other key.
+    pub(crate) fn fenced_by(key: &str) -> Option<Self> {
+        Self::of_id(key.strip_prefix(FENCES)?.strip_prefix('/')?)
+    }
+
+    pub(crate) fn epoch(&self) -> Option<u64> {
+        self.epoch
+    }
+
+    pub(crate) fn has_cluster_of(&self, other: &Self) -> bool {
+        self.cluster == other.cluster
+    }
+
+    /// Whether this record names the cluster and the epoch of `other`.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        let is_same_epoch = match self.epoch.zip(other.epoch).filter(|_| self.is_epoch_estimated) {
+            Some((revision, epoch)) => revision.checked_sub(epoch).is_some_and(|ahead| ahead < EPOCH_STEP),
+            None => self.epoch == other.epoch,
+        };
+        self.has_cluster_of(other) && is_same_epoch
+    }
+
+    /// Whether this record names a later epoch than that of `other`.
+    fn supersedes(&self, other: &Self) -> bool {
+        self.epoch > other.epoch && !self.is(other)
     }
 
     /// The id that `vivace purge` takes as proof.
@@ -131,40 +180,34 @@ impl Owner {
 /// Checks that a new cluster may be bootstrapped on `prefix`.
 ///
 /// Errors: the prefix is in use (with the remedy), or the store is unreachable.
-pub(crate) async fn ensure_vacant(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<()> {
+pub(crate) async fn ensure_vacant(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<()> {
     const ADVICE: &str = "start with the data directory of that cluster, or set another storage.prefix; if all its \
         data directories are lost, `vivace catalog rebuild` makes a new one from the object store";
-    if let Some(owner) = read(objects, &key(prefix)).await.context("object store")? {
+    if let Some(owner) = find(objects, prefix).await.context("object store")? {
         bail!(
             "the prefix \"{prefix}\" of the object store belongs to cluster {}, and this data directory is new: {ADVICE}",
             owner.cluster
         );
     }
-    for folder in FOLDERS {
-        let mut listed = objects.list(Some(&prefix.clone().join(folder)));
-        if let Some(found) = listed.next().await {
-            let found = found
-                .with_context(|| format!("object store: cannot list {folder}"))?
-                .location;
-            bail!("the object store holds blocks ({found}) that this new data directory does not know: {ADVICE}");
-        }
+    let store = Store::new(Arc::clone(objects), prefix.clone());
+    if let Some(key) = store.any_key_in(&FOLDERS).await? {
+        let found = store.path(&key);
+        bail!("the object store holds blocks ({found}) that this new data directory does not know: {ADVICE}");
     }
     Ok(())
 }
 
-/// The owner of `prefix` by its file, or else by the catalog's newest root.
+/// The owner of `prefix`; `None` if it is vacant.
 pub(crate) async fn find(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> Result<Option<Owner>> {
-    match read(&**objects, &key(prefix)).await? {
-        Some(owner) => Ok(Some(owner)),
-        None => by_catalog(objects, prefix).await,
-    }
+    Ok(Records::read(objects, prefix, None).await?.owner)
 }
 
-async fn by_catalog(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> Result<Option<Owner>> {
-    let cluster = cluster_of_newest(&Store::new(Arc::clone(objects), prefix.clone())).await;
-    Ok(cluster
-        .map_err(unusable)?
-        .map(|cluster| Owner::new(cluster, None, None)))
+/// [`find`] for a prefix that must have an owner.
+///
+/// Errors: the prefix has no owner, or the store is unreachable.
+pub(crate) async fn newest(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<Owner> {
+    let owner = find(objects, prefix).await.context("object store")?;
+    owner.with_context(|| format!("there is no {}: no cluster has written to this prefix", key(prefix)))
 }
 
 /// The id of the cluster that owns `prefix`.
@@ -172,7 +215,7 @@ async fn by_catalog(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> Result<Opt
 /// Errors: the prefix has no owner, the owner has another name, or the store is unreachable.
 pub(crate) async fn of(objects: &Arc<dyn ObjectStore>, prefix: &Path, name: &str) -> anyhow::Result<u128> {
     let key = key(prefix);
-    let owner = find_existing(objects, prefix).await?;
+    let owner = newest(objects, prefix).await?;
     owner.check_name(name)?;
     owner.id(&key)
 }
@@ -182,7 +225,7 @@ pub(crate) async fn of(objects: &Arc<dyn ObjectStore>, prefix: &Path, name: &str
 /// Errors: the prefix has no owner, or the store is unreachable.
 pub(crate) async fn of_any_name(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<u128> {
     let key = key(prefix);
-    find_existing(objects, prefix).await?.id(&key)
+    newest(objects, prefix).await?.id(&key)
 }
 
 /// Claims a vacant prefix for `cluster` before it is bootstrapped, and returns whether it is now the owner. If it is not,
@@ -200,14 +243,14 @@ pub(crate) async fn take(
         Some(owner) => owner,
         None => {
             // A rival may have won since.
-            if let Err(error) = ensure_vacant(&**objects, prefix).await {
+            if let Err(error) = ensure_vacant(objects, prefix).await {
                 read(&**objects, &key(prefix)).await.ok().flatten().ok_or(error)?;
             }
             claim(objects, prefix, &ours).await.context("object store")?
         }
     };
     owner.check_name(name)?;
-    Ok(owner.cluster == ours.cluster)
+    Ok(owner.is(&ours))
 }
 
 /// Tries to claim the prefix and returns its owner afterwards.
@@ -219,10 +262,14 @@ async fn claim(objects: &Arc<dyn ObjectStore>, prefix: &Path, ours: &Owner) -> R
 /// Returns whether `content` has won.
 async fn create_once(objects: &Arc<dyn ObjectStore>, prefix: &Path, key: &str, content: String) -> Result<bool> {
     let store = Store::new(Arc::clone(objects), prefix.clone());
-    match claims::create_once(&store, key, content.clone().into(), rand::random()).await {
-        Ok(created) => Ok(created == content),
-        Err(shard::Error::Store { source, .. }) => Err(source),
-        Err(error) => Err(unusable(error)),
+    let created = claims::create_once(&store, key, content.clone().into(), rand::random()).await;
+    Ok(created.map_err(of_store)? == content)
+}
+
+fn of_store(error: shard::Error) -> Error {
+    match error {
+        shard::Error::Store { source, .. } => source,
+        error => unusable(error),
     }
 }
 
@@ -241,23 +288,6 @@ async fn write_again(objects: &dyn ObjectStore, key: &Path, ours: &Owner) -> Res
 async fn read_written(objects: &dyn ObjectStore, key: &Path) -> Result<Owner> {
     let owner = read(objects, key).await?;
     owner.ok_or_else(|| unusable("the file was deleted while it was being claimed"))
-}
-
-/// The owner that a rebuild has put in the place of `owner`.
-async fn successor(objects: &dyn ObjectStore, prefix: &Path, owner: &Owner) -> Result<Option<Owner>> {
-    let successor = read(objects, &prefix.clone().join(FENCES).join(owner.owner_id())).await?;
-    Ok(successor.filter(|successor| successor.epoch > owner.epoch))
-}
-
-/// The owner of the newest epoch, whether or not its rebuild got as far as the owner file.
-///
-/// Errors: the prefix has no owner, or the store is unreachable.
-pub(crate) async fn newest(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<Owner> {
-    let mut owner = find_existing(objects, prefix).await?;
-    while let Some(next) = successor(&**objects, prefix, &owner).await.context("object store")? {
-        owner = next;
-    }
-    Ok(owner)
 }
 
 /// Replaces the owner file, unless it has changed since `former` was read.
@@ -302,17 +332,17 @@ async fn is_alive(objects: &dyn ObjectStore, prefix: &Path, wait: Duration) -> R
 }
 
 /// Errors: the prefix's owner is alive or hibernated, or the store is unreachable.
-pub(crate) async fn ensure_dead(settings: &NodeSettings, objects: &dyn ObjectStore) -> anyhow::Result<()> {
+pub(crate) async fn ensure_dead(settings: &NodeSettings, objects: &Arc<dyn ObjectStore>) -> anyhow::Result<()> {
     let prefix = object_store_client::prefix(settings);
     tracing::info!("waiting for a sign of life from the cluster that owns the prefix");
     ensure!(
-        !is_alive(objects, &prefix, notice_time(settings))
+        !is_alive(&**objects, &prefix, notice_time(settings))
             .await
             .context("object store")?,
         "the prefix \"{prefix}\" of the object store {PREFIX_IN_USE}: set another storage.prefix, or stop that cluster"
     );
     // Read after the wait, in which the owner may have begun to hibernate.
-    let owner = read(objects, &key(&prefix)).await.context("object store")?;
+    let owner = find(objects, &prefix).await.context("object store")?;
     ensure_not_hibernated(owner.as_ref(), &prefix)
 }
 
@@ -328,38 +358,72 @@ pub(crate) async fn ensure_fenceable(objects: &dyn ObjectStore, prefix: &Path, c
     Ok(())
 }
 
-/// Fences `former`, and returns the next epoch. The time keeps it rising if the file was lost.
+/// Fences `former`, and returns the new owner once the file names it. The nodes of `former` may write for another [`lease`].
 ///
-/// Errors: another rebuild has fenced `former` first, or the store is unreachable.
+/// Errors: a running rebuild has fenced `former` first, or the store is unreachable.
 pub(crate) async fn take_over(
+    settings: &NodeSettings,
     objects: &Arc<dyn ObjectStore>,
-    prefix: &Path,
     former: &Owner,
-    name: &str,
     now_unix_nanos: u64,
-) -> anyhow::Result<u64> {
-    let key = key(prefix);
-    let epoch = (now_unix_nanos / 1_000).max(former.epoch.unwrap_or(0).saturating_add(EPOCH_STEP));
-    let next = Owner::new(former.id(&key)?, Some(name), Some(epoch));
-    let mut fence = serde_json::to_value(&next)?;
-    // Concurrent rebuilds may choose the same epoch.
-    fence["nonce"] = format!("{:032x}", rand::random::<u128>()).into();
-    let is_first = create_once(objects, prefix, &former.fence(), fence.to_string()).await;
-    ensure!(
-        is_first.context("object store")?,
-        "another rebuild has taken the prefix \"{prefix}\" of the object store meanwhile: join that cluster, or stop it and try again"
-    );
+) -> anyhow::Result<Owner> {
+    let prefix = &object_store_client::prefix(settings);
+    let (key, mut former) = (key(prefix), former.clone());
+    let refusal = || {
+        format!(
+            "another rebuild has taken the prefix \"{prefix}\" of the object store meanwhile: join that cluster, or stop it and try again"
+        )
+    };
+    let next = loop {
+        // The time keeps the epoch rising if the records of the former one were lost.
+        let epoch = (now_unix_nanos / 1_000).max(former.epoch.unwrap_or(0).saturating_add(EPOCH_STEP));
+        let next = Owner::new(former.id(&key)?, Some(&settings.node.cluster), Some(epoch));
+        let mut fence = serde_json::to_value(&next)?;
+        // Concurrent rebuilds may choose the same epoch.
+        fence["nonce"] = format!("{:032x}", rand::random::<u128>()).into();
+        let is_first = create_once(objects, prefix, &former.fence(), fence.to_string()).await;
+        if is_first.context("object store")? {
+            break next;
+        }
+        let rival = successor(&**objects, prefix, &former).await.context("object store")?;
+        let rival = rival.with_context(refusal)?;
+        let is_running = reaches_file(&**objects, &key, &rival, notice_time(settings)).await;
+        ensure!(
+            !is_running.context("object store")? && !seeded_bugs::is(SeededBug::RebuildBlamesDeadRival),
+            refusal()
+        );
+        tracing::info!(
+            owner = rival.owner_id(),
+            "an interrupted rebuild has won the fence; fencing it too"
+        );
+        former = rival;
+    };
     let mut attempts = 1;
     loop {
         let outcome = match read(&**objects, &key).await.context("object store")? {
+            Some(file) if !file.has_cluster_of(&next) => bail!(refusal()),
             Some(file) if file.epoch >= next.epoch => Ok(()),
             Some(file) => replace(&**objects, &key, &file, &next).await,
             None => write_again(&**objects, &key, &next).await.map(drop),
         };
         match outcome {
             Err(Error::Precondition { .. }) if attempts < REPLACE_ATTEMPTS => attempts += 1,
-            outcome => return outcome.map(|()| epoch).context("object store"),
+            outcome => return outcome.map(|()| next).context("object store"),
         }
+    }
+}
+
+/// Whether the owner file gets the epoch of `rival` within `wait`. That is the next write of a rebuild that has won a fence, and
+/// nobody else makes it. The claim of a killed rebuild can win too, but the file then stays as it is.
+async fn reaches_file(objects: &dyn ObjectStore, key: &Path, rival: &Owner, wait: Duration) -> Result<bool> {
+    let end = Instant::now() + wait;
+    loop {
+        let is_last = Instant::now() >= end;
+        let has_epoch = read(objects, key).await?.is_some_and(|file| file.epoch >= rival.epoch);
+        if has_epoch || is_last {
+            return Ok(has_epoch);
+        }
+        tokio::time::sleep(PING_POLL).await;
     }
 }
 
@@ -392,11 +456,6 @@ pub(crate) async fn confirm_at_start(owned: &OwnedStore) -> anyhow::Result<()> {
 
 fn key(prefix: &Path) -> Path {
     prefix.clone().join(OWNER)
-}
-
-async fn find_existing(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<Owner> {
-    let owner = find(objects, prefix).await.context("object store")?;
-    owner.with_context(|| format!("there is no {}: no cluster has written to this prefix", key(prefix)))
 }
 
 /// `None` if the request's object does not exist.

@@ -28,7 +28,7 @@ use shard::store::single_flight::SingleFlightReader;
 
 use super::housekeeping::set_notice;
 use super::peer_copies::PeerCopies;
-use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
+use super::prefix_owner::{self, OwnedStore, PrefixClaim};
 use super::{backup_client, disk, policies};
 use crate::membership::ring::RingClient;
 use crate::read::scan_peers::PeerBackoff;
@@ -207,16 +207,16 @@ async fn open_store(
         cluster: ring.ring_view().state.cluster,
         name: settings.node.cluster.clone(),
         epoch: Box::new(move || policies::epoch(&records.ring_view().state)),
-        lease: 2 * prefix_owner::check_interval(settings),
+        lease: prefix_owner::lease(settings),
         has_objects: Box::new(move || catalog.view().names_objects()),
         may_vanish: settings.storage.r#type == StorageType::Filesystem,
     };
     let owned = OwnedStore::new(Arc::clone(objects), &prefix, claim);
     prefix_owner::confirm_at_start(&owned).await?;
     let uploads = object_store_client::unfinished(settings)?;
-    let store = Store::new(Arc::new(Owned(Arc::clone(&owned))), prefix);
+    let store = Store::new(Arc::clone(objects), prefix);
     let versions = object_store_client::versions::open(&settings.storage)?;
     let soft_deletes = object_store_client::soft_deletes::open(&settings.storage)?;
     let store = store.with_uploads(uploads).with_versions(versions);
-    Ok((store.with_soft_deletes(soft_deletes), owned))
+    Ok((owned.guard(&store.with_soft_deletes(soft_deletes)), owned))
 }

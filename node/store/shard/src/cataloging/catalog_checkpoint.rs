@@ -263,11 +263,11 @@ pub async fn read_newest(store: &Store, cluster: u128) -> Result<Option<Newest>>
     Ok(Some(Newest { root, catalog }))
 }
 
-/// The cluster that wrote the newest intact root.
-pub async fn cluster_of_newest(store: &Store) -> Result<Option<u128>> {
+/// The cluster that wrote the newest intact root, and the revision of that root.
+pub async fn writer_of_newest(store: &Store) -> Result<Option<(u128, u64)>> {
     for revision in revisions(store).await?.into_iter().rev() {
         if let Ok(root) = Root::decode(&store.get(&Root::key(revision)).await?) {
-            return Ok(Some(root.cluster));
+            return Ok(Some((root.cluster, revision)));
         }
     }
     Ok(None)
@@ -279,7 +279,7 @@ pub async fn has_root(store: &Store) -> Result<bool> {
 }
 
 /// Revisions of the roots in the bucket, oldest first.
-async fn revisions(store: &Store) -> Result<Vec<u64>> {
+pub async fn revisions(store: &Store) -> Result<Vec<u64>> {
     let listed = store.list(ROOTS);
     let found = listed.try_filter_map(|(key, _)| std::future::ready(Ok(Root::revision_of(&key))));
     let mut revisions: Vec<u64> = found.try_collect().await?;
@@ -458,7 +458,7 @@ impl CatalogCheckpointer {
                 named.extend(root.manifests.into_iter().map(|manifest| manifest.path));
             }
         }
-        let mut listed = self.store.list(MANIFESTS);
+        let mut listed = self.store.list_unconfirmed(MANIFESTS);
         while let Some((key, meta)) = listed.try_next().await? {
             let written = u64::try_from(meta.last_modified.timestamp_nanos_opt().unwrap_or(i64::MAX));
             let age = now.saturating_sub(written.unwrap_or(u64::MAX));

@@ -19,6 +19,7 @@
 //!   merge whose result this copy announced.
 //! - While there are unknown objects, no task deletes anything from the store ([`Safeguard::OlderCopy`]), because the
 //!   newest copy of the data directory may still be found.
+//! - An object counts as unknown only if it exists: a listing may show deleted objects ([`crate::store::listing`]).
 //! - A run deletes at most `drops_per_run_max` objects; the rest waits for the next run.
 //! - The [`Safeguards`] apply here too. Any error, in particular a failed listing, ends the run without further
 //!   deletions.
@@ -42,7 +43,7 @@ use crate::cataloging::catalog_client::CatalogClient;
 use crate::deletion::retention::{Safeguard, Safeguards};
 use crate::error::Result;
 use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
-use crate::store::{Store, object_of};
+use crate::store::{Store, is_merged, object_of};
 
 /// An orphan is kept this much longer than the catalog accepts its name, to allow for clock skew and commands in
 /// flight.
@@ -109,7 +110,9 @@ impl Collector {
     async fn run_counted(&self) -> Result<CollectorRun> {
         let now = self.catalog.now();
         let before = self.catalog.view();
-        let listed = self.list(now, &before).await?;
+        let mut listed = self.list(now, &before).await?;
+        let deleted_inputs = self.deleted_inputs(&listed, &before).await?;
+        listed.lost.extend(deleted_inputs);
         let view = match listed.matches_catalog() {
             true => self.catalog.view(),
             false => self.catalog.confirmed_view().await?,
@@ -184,7 +187,10 @@ impl Collector {
             announced_and_absent: before.announced().filter(|object| self.is_old(*object, now)).collect(),
             ..Listed::default()
         };
-        let mut objects = self.store.list_data();
+        let is_unknown = |object: ObjectId| !before.knows_object(object) && !before.is_announced(object);
+        let mut objects = self.store.list_data(|key| {
+            object_of(key).is_some_and(is_unknown) && !seeded_bugs::is(SeededBug::CollectorTrustsListing)
+        });
         while let Some((key, _)) = objects.try_next().await? {
             listed.objects += 1;
             let Some(object) = object_of(&key) else {
@@ -208,6 +214,22 @@ impl Collector {
             }
         }
         Ok(listed)
+    }
+
+    /// The catalog's objects that are gone although they may be listed, among those that a merged orphan may have replaced.
+    async fn deleted_inputs(&self, listed: &Listed, view: &CatalogView) -> Result<Vec<ObjectId>> {
+        let merged = listed.old.iter().filter(|(key, _)| is_merged(key));
+        let Some(newest_millis) = merged.map(|(_, orphan)| orphan.0.unix_millis()).max() else {
+            return Ok(Vec::new());
+        };
+        // Another node may have named an input, by a clock that is ahead.
+        let latest_millis = newest_millis.saturating_add(NAME_MARGIN_NANOS / NANOS_PER_MILLI);
+        let inputs = view
+            .objects()
+            .filter(|object| object.id.0.unix_millis() <= latest_millis);
+        let keys = inputs.map(|object| object.path.to_string()).collect();
+        let absent = self.store.absent(keys).await?;
+        Ok(absent.iter().filter_map(|key| object_of(key)).collect())
     }
 
     fn is_old(&self, object: ObjectId, now: RingTime) -> bool {

@@ -14,6 +14,8 @@
 //! - An index is [created once](crate::store::claims), so of concurrent runs one commits, and only that one deletes.
 //! - A run deletes only objects that it listed before it read the source's catalog, and that this catalog lacks. No later
 //!   catalog names those, so no concurrent run needs them.
+//! - The caller of a run passes stores that refuse writes and deletions once the source is fenced
+//!   (`datastore::storage::prefix_owner`).
 //! - A snapshot is kept for the retention after its successor was made. The newest is kept for ever, and the objects of one that
 //!   is [held](Hold) until the hold ends.
 //! - A source that has gone back in time or belongs to another cluster makes no snapshot. One that has lost objects does, and
@@ -35,7 +37,6 @@ use std::sync::Arc;
 
 use block::RangeReader;
 use catalog::{Catalog, CatalogView};
-use futures::StreamExt as _;
 use model::Generation;
 
 pub use self::expiry::trusted_expiry_time;
@@ -123,8 +124,7 @@ impl Backup {
 
     /// Whether the store has a backup, or the start of one.
     pub async fn is_in(store: &Store) -> crate::Result<bool> {
-        let mut listed = store.list(index::FOLDER).chain(store.list(DATA));
-        Ok(listed.next().await.transpose()?.is_some())
+        Ok(store.any_key_in(&[index::FOLDER, DATA]).await?.is_some())
     }
 
     /// The snapshots that can be restored, oldest first.

@@ -24,7 +24,7 @@ use crate::store::{Store, object_of};
 /// How thoroughly objects are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Depth {
-    /// Checks by listing that every object of the catalog exists with its recorded length.
+    /// Checks that every object of the catalog exists with its recorded length.
     Names,
     /// Reads every object of the catalog and verifies its checksum, its index and each page.
     Bytes,
@@ -75,7 +75,7 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
     let view = newest.catalog.view();
     findings.root = Some((newest.root.recent.view().revision(), newest.root.taken_unix_nanos));
     let mut lengths = BTreeMap::new();
-    let mut listed = store.list_data();
+    let mut listed = store.list_data(|key| object_of(key).is_some());
     while let Some((key, meta)) = listed.try_next().await? {
         match object_of(&key) {
             Some(object) if view.object(object).is_some() => {

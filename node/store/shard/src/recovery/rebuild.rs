@@ -39,11 +39,11 @@ use model::{BlockId, Generation};
 use object_store::ObjectMeta;
 use twox_hash::XxHash3_64;
 
-use crate::cataloging::catalog_checkpoint;
+use crate::cataloging::catalog_checkpoint::{self, Newest};
 use crate::error::{Error, Result};
 use crate::flush::record_of_section;
 use crate::recovery::fsck::read_block;
-use crate::store::{IMPORTED_PREFIX, Store, flushed_range, object_of};
+use crate::store::{IMPORTED_PREFIX, Store, flushed_range, is_merged, object_of};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 /// An imported object that is this much older than a root which lacks it belongs to a failed request.
@@ -55,6 +55,14 @@ pub struct RebuildOptions {
     /// Rebuild without a root although there are merged blocks, or although the newest root is unusable. Spans of
     /// blocks merged in the cluster's last hour are then counted twice.
     pub without_root: bool,
+}
+
+/// The listed objects whose existence a rebuild confirms, with one request each ([`crate::store::listing`]).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Confirmation {
+    AllBlocks,
+    /// The blocks that the root does not know. The catalog is the same, but [`Report::lost`] may be incomplete.
+    NewBlocks,
 }
 
 /// The result of a rebuild.
@@ -110,16 +118,26 @@ pub async fn rebuild(
     options: RebuildOptions,
     new_block_id: &(dyn Fn() -> BlockId + Sync),
 ) -> Result<Rebuilt> {
+    rebuild_confirming(store, cluster, options, Confirmation::AllBlocks, new_block_id).await
+}
+
+/// [`rebuild`] with a choice of the objects that are confirmed.
+#[boxed::future]
+pub async fn rebuild_confirming(
+    store: &Store,
+    cluster: u128,
+    options: RebuildOptions,
+    confirmation: Confirmation,
+    new_block_id: &(dyn Fn() -> BlockId + Sync),
+) -> Result<Rebuilt> {
     let mut indexes = Vec::new();
     let ours = |(key, meta): (String, ObjectMeta)| {
         indexes.extend(index_record(&key, meta.size));
         ready(Ok(object_of(&key).map(|object| (key, object))))
     };
-    let mut listed: BTreeMap<String, ObjectId> = store.list_data().try_filter_map(ours).try_collect().await?;
-    let newest = match catalog_checkpoint::read_newest(store, cluster).await {
-        Err(Error::Checkpoint { .. }) if options.without_root => None,
-        newest => newest?,
-    };
+    let listing = store.list_data(|_| false);
+    let mut listed: BTreeMap<String, ObjectId> = listing.try_filter_map(ours).try_collect().await?;
+    let newest = read_root_and_confirm(store, cluster, options, confirmation, &mut listed).await?;
     let mut report = Report::default();
     let mut catalog = Catalog::new();
     if let Some(newest) = &newest {
@@ -228,6 +246,36 @@ pub async fn rebuild(
     })
 }
 
+/// Reads the newest root, and removes the deleted blocks from `listed`.
+///
+/// A running cluster may have deleted a block after the root was read. A newer root then names the replacement, so the root is
+/// read again whenever a block is removed.
+async fn read_root_and_confirm(
+    store: &Store,
+    cluster: u128,
+    options: RebuildOptions,
+    confirmation: Confirmation,
+    listed: &mut BTreeMap<String, ObjectId>,
+) -> Result<Option<Newest>> {
+    let mut unconfirmed = listed.clone();
+    unconfirmed.retain(|key, _| !key.starts_with("traces/"));
+    loop {
+        let newest = match catalog_checkpoint::read_newest(store, cluster).await {
+            Err(Error::Checkpoint { .. }) if options.without_root => None,
+            newest => newest?,
+        };
+        let trusted = newest.as_ref().filter(|_| confirmation == Confirmation::NewBlocks);
+        let is_trusted = |object: ObjectId| trusted.is_some_and(|newest| newest.catalog.view().knows_object(object));
+        let doubtful = unconfirmed.extract_if(.., |_, object| !is_trusted(*object));
+        let doubtful = doubtful.map(|(key, _)| key).collect();
+        let deleted = store.absent(doubtful).await?;
+        if deleted.is_empty() {
+            return Ok(newest);
+        }
+        listed.retain(|key, _| !deleted.contains(key));
+    }
+}
+
 /// `None` unless the key is that of an index.
 fn index_record(key: &str, bytes: u64) -> Option<ObjectRecord> {
     Some(ObjectRecord {
@@ -240,21 +288,12 @@ fn index_record(key: &str, bytes: u64) -> Option<ObjectRecord> {
     })
 }
 
-pub(crate) fn is_merged(key: &str) -> bool {
-    key.starts_with("blocks/") && !key.starts_with(IMPORTED_PREFIX)
-}
-
-/// The keys that the root names and the store lacks. The root may be newer than `listed`, so a miss is listed again.
+/// The keys that the root names and the store lacks. The root may be newer than `listed`, so each miss is looked up.
 async fn lost(store: &Store, known: &CatalogView, listed: &BTreeMap<String, ObjectId>) -> Result<Vec<Arc<str>>> {
-    let keys = known.objects().map(|object| Arc::clone(&object.path));
-    let mut lost: BTreeSet<Arc<str>> = keys.filter(|key| !listed.contains_key(&**key)).collect();
-    let mut again = store.list_data();
-    while !lost.is_empty()
-        && let Some((key, _)) = again.try_next().await?
-    {
-        lost.remove(key.as_str());
-    }
-    Ok(lost.into_iter().collect())
+    let unlisted = known.objects().filter(|object| !listed.contains_key(&*object.path));
+    let unlisted = unlisted.map(|object| object.path.to_string()).collect();
+    let lost = store.absent(unlisted).await?;
+    Ok(lost.into_iter().map(Arc::from).collect())
 }
 
 fn next_generation<'a>(known: &'a CatalogView, keys: impl Iterator<Item = &'a String>) -> Generation {

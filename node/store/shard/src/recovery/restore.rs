@@ -18,7 +18,7 @@ mod record;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use catalog::{BlockRecord, Catalog, ObjectRecord};
+use catalog::{BlockRecord, Catalog, CatalogView, ObjectRecord};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::BlockId;
 use object_store::ObjectStoreExt as _;
@@ -26,8 +26,7 @@ use object_store::ObjectStoreExt as _;
 pub use self::record::RestoreRecord;
 use crate::error::{Error, Result};
 use crate::recovery::rebuild::{RebuildOptions, Rebuilt, rebuild};
-use crate::store::Store;
-use crate::store::transfer;
+use crate::store::{Store, object_of, transfer};
 
 /// The number of attempts, each rereading the source's catalog, before a missing object counts as an error. Another
 /// round is needed only where copying takes longer than the source's `retention.delete_grace`.
@@ -68,10 +67,18 @@ async fn restore_once(
     let view = rebuilt.catalog.view();
     let exists = |object: &Arc<ObjectRecord>| !lost.contains(&*object.path);
     let is_intact = |block: &&Arc<BlockRecord>| view.object(block.object).is_some_and(exists);
-    let catalog = Catalog::of(view.only(view.blocks().filter(is_intact)));
+    let mut catalog = Catalog::of(view.only(view.blocks().filter(is_intact)));
     let present = transfer::sizes(target).await?;
     let is_absent = |object: &&Arc<ObjectRecord>| present.get(&*object.path) != Some(&object.bytes);
     let absent = Vec::from_iter(catalog.view().objects().filter(is_absent).cloned());
+    // The source may have merged away blocks that an earlier attempt has copied. Announced, they are collected as orphans.
+    if RestoreRecord::read(target)
+        .await?
+        .is_some_and(|begun| begun.is_under_way())
+    {
+        let copied = present.keys().filter_map(|key| object_of(key));
+        catalog.absorb(&CatalogView::of_announced(copied))?;
+    }
     let mut record = RestoreRecord {
         source: source.path("").to_string(),
         missing: RestoreRecord::losses_of(&rebuilt.report),
@@ -141,6 +148,30 @@ mod tests {
         let second = restored(&fixture, &target).await.unwrap();
         assert_eq!(second.catalog.view().block_count(), view.block_count());
         assert!(target.get(&one).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn the_copies_of_an_interrupted_restore_are_collected_if_the_source_has_merged_them_since() {
+        let fixture = Fixture::new();
+        for trace in [1, 2] {
+            fixture.flush(&[(&tenant("a"), &[(trace, 1, START)])]).await;
+        }
+        let target = Store::new(fixture.inner.clone(), object_store::path::Path::from("other"));
+        restored(&fixture, &target).await.unwrap();
+        let mut record = RestoreRecord::read(&target).await.unwrap().unwrap();
+        record.is_finished = false;
+        record.write(&target).await.unwrap();
+        fixture.advance(2 * HOUR);
+        let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
+        let merging = compactor.merge(compactor.next().unwrap(), compactor.merger());
+        merging.await.unwrap();
+        fixture.checkpointer().run().await.unwrap();
+
+        let catalog = restored(&fixture, &target).await.unwrap().catalog;
+        let copy = Fixture::at(&fixture, target, catalog);
+        copy.advance(48 * HOUR);
+        let run = copy.collector().run().await.unwrap();
+        assert_eq!((run.unknown, run.orphans_deleted), (0, 2));
     }
 
     #[tokio::test]

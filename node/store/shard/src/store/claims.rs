@@ -9,7 +9,8 @@
 //! - Claims are deleted only after the key was written, and a claimant reads the key after each listing.
 //! - The claims of a crashed claimant block nobody.
 //!
-//! The store's reads and listings must see the writes that were complete when they began.
+//! The store's reads and listings must see the writes that were complete when they began. A listing may still show deleted
+//! claims ([`super::listing`]).
 
 use std::time::Duration;
 

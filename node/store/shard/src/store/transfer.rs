@@ -20,6 +20,7 @@ use twox_hash::XxHash3_64;
 use self::marks::Mark;
 use crate::error::{Error, Result};
 use crate::store::Store;
+use crate::store::listing::Listing;
 
 /// S3 requires parts of at least 5 MiB.
 const PART_BYTES: u64 = 8 << 20;
@@ -87,11 +88,11 @@ pub(crate) enum Archived {
 }
 
 pub(crate) async fn sizes(store: &Store) -> Result<Sizes> {
-    store
-        .list("")
-        .map_ok(|(key, meta)| (key, meta.size))
-        .try_collect()
-        .await
+    sizes_in(store.list_confirming("", |_| true)).await
+}
+
+pub(crate) async fn sizes_in(listing: Listing<'_>) -> Result<Sizes> {
+    listing.map_ok(|(key, meta)| (key, meta.size)).try_collect().await
 }
 
 /// Gives `target` an intact copy of the object if `source` has one. A damaged copy is better than none, so a target without

@@ -1,7 +1,8 @@
-//! A store that writes and deletes only while this cluster owns the prefix.
+//! The lease on a prefix, without which a node or a command neither writes nor deletes there ([`OwnedStore::guard`]).
 //!
 //! - A check of the owner is a lease for [`PrefixClaim::lease`]. A directory's volume can be unmounted without an error
 //!   while the node runs, so in a file system store the owner is read before and after each write.
+//! - Only a node repairs `owner.json`, as follows. A command leaves the file as it is.
 //! - A missing owner file is written again if the catalog's root is ours, as after a lifecycle rule has expired it, or if
 //!   the bucket was ours earlier in this run.
 //! - Otherwise a cluster whose catalog lists objects does not claim an unowned prefix: a volume is not mounted, or the
@@ -12,18 +13,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::{self, BoxStream, StreamExt as _};
 use object_store::path::Path;
-use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
-    ObjectStoreExt as _, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
-};
+use object_store::{Error, ObjectStore, ObjectStoreExt as _, Result};
 use parking_lot::Mutex;
-use seeded_bugs::SeededBug;
+use settings::NodeSettings;
 use shard::store::{Store, claims};
 use tokio::time::Instant;
 
-use super::{OWNER, Owner, PING, by_catalog, claim, found, key, read, replace, successor, write_again};
+use super::{OWNER, Owner, PING, Records, check_interval, claim, found, key, lease, replace, unusable, write_again};
 
 /// A node that still runs this long after it has seen a record of hibernation removes it: the cluster has woken up, or
 /// was not stopped after all.
@@ -65,9 +62,17 @@ struct Hibernation {
     first_seen: Instant,
 }
 
-/// Reads are not checked.
+/// The kind of process that holds the lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Holder {
+    Node,
+    /// A rebuild, a restore, a backup or a purge.
+    Command,
+}
+
 pub(crate) struct OwnedStore {
-    objects: Arc<dyn ObjectStore>,
+    holder: Holder,
+    pub(super) objects: Arc<dyn ObjectStore>,
     prefix: Path,
     key: Path,
     claim: PrefixClaim,
@@ -77,7 +82,30 @@ pub(crate) struct OwnedStore {
 
 impl OwnedStore {
     pub(crate) fn new(objects: Arc<dyn ObjectStore>, prefix: &Path, claim: PrefixClaim) -> Arc<Self> {
+        Self::held_by(Holder::Node, objects, prefix, claim)
+    }
+
+    /// The lease of a command that acts for `owner`.
+    pub(crate) fn for_command(
+        settings: &NodeSettings,
+        objects: &Arc<dyn ObjectStore>,
+        owner: &Owner,
+    ) -> anyhow::Result<Arc<Self>> {
+        let (prefix, epoch) = (object_store_client::prefix(settings), owner.epoch);
+        let claim = PrefixClaim {
+            cluster: owner.id(&key(&prefix))?,
+            name: settings.node.cluster.clone(),
+            epoch: Box::new(move || epoch),
+            lease: lease(settings),
+            has_objects: Box::new(|| true),
+            may_vanish: false,
+        };
+        Ok(Self::held_by(Holder::Command, Arc::clone(objects), &prefix, claim))
+    }
+
+    fn held_by(holder: Holder, objects: Arc<dyn ObjectStore>, prefix: &Path, claim: PrefixClaim) -> Arc<Self> {
         Arc::new(Self {
+            holder,
             objects,
             prefix: prefix.clone(),
             key: key(prefix),
@@ -97,40 +125,30 @@ impl OwnedStore {
         self.check().await.map(drop)
     }
 
-    /// Reads the prefix's owner and this epoch's fence, and writes the file if it is missing or behind.
+    /// Reads the prefix's owner. A node also writes the file if it is missing or behind.
     ///
     /// Errors: the prefix is another's ([`OwnedStore::loss`]); our owner file is missing; or the store is unreachable.
     pub(crate) async fn check(&self) -> Result<Owner> {
         let (checked, ours) = (Instant::now(), self.as_owner());
-        let owner = match read(&*self.objects, &self.key).await? {
-            Some(owner) if owner.cluster != ours.cluster || owner.epoch > ours.epoch => owner,
-            Some(owner) if seeded_bugs::is(SeededBug::ReadsNoFence) => owner,
-            file => match successor(&*self.objects, &self.prefix, &ours).await?.or(file) {
-                Some(owner) => owner,
-                None => self.reclaim(&ours).await?,
-            },
-        };
-        let standing = if owner.cluster != ours.cluster {
-            Standing::Foreign(format!(
-                "this prefix of the object store belongs to cluster {}, this node to {}: two clusters need two prefixes",
-                owner.cluster, ours.cluster
-            ))
-        } else if owner.epoch > ours.epoch {
-            Standing::Fenced(format!(
-                "this cluster is fenced: it was rebuilt elsewhere, and {} owns its prefix now. Send spans there, and \
-                 recover those on these disks with `vivace salvage`",
-                owner.owner_id()
-            ))
-        } else if let Err(error) = owner.check_name(&self.claim.name) {
-            Standing::Foreign(error.to_string())
-        } else {
-            if owner.epoch < ours.epoch {
-                replace(&*self.objects, &self.key, &owner, &ours).await?;
+        let was_owner = matches!(*self.standing.lock(), Standing::Owner { .. });
+        let records = Records::read(&self.objects, &self.prefix, was_owner.then_some(&ours)).await?;
+        let (owner, file) = match records.owner {
+            Some(owner) if self.loss_to(&owner, &ours).is_some() => (owner, None),
+            Some(owner) if self.holder == Holder::Command => (owner, None),
+            None if self.holder == Holder::Command => return Err(unusable("the prefix has no owner any more")),
+            Some(owner) if records.file.is_some() => (owner, records.file),
+            _ => {
+                let file = self.reclaim(&ours, records.has_only_root).await?;
+                (file.clone(), Some(file))
             }
-            Standing::Owner { checked }
         };
+        let loss = self.loss_to(&owner, &ours);
+        if let Some(file) = file.as_ref().filter(|file| loss.is_none() && file.epoch < ours.epoch) {
+            replace(&*self.objects, &self.key, file, &ours).await?;
+        }
+        let standing = loss.unwrap_or(Standing::Owner { checked });
         *self.standing.lock() = standing;
-        self.loss().map_or(Ok(owner), |loss| {
+        self.loss().map_or(Ok(file.unwrap_or(owner)), |loss| {
             Err(Error::PermissionDenied {
                 path: self.key.to_string(),
                 source: loss.into(),
@@ -138,17 +156,41 @@ impl OwnedStore {
         })
     }
 
-    /// The owner of a prefix without the file.
-    async fn reclaim(&self, ours: &Owner) -> Result<Owner> {
+    /// The standing of `ours` if the prefix belongs to `owner`; `None` if it may write there.
+    fn loss_to(&self, owner: &Owner, ours: &Owner) -> Option<Standing> {
+        if owner.cluster != ours.cluster {
+            return Some(Standing::Foreign(format!(
+                "this prefix of the object store belongs to cluster {}, this node to {}: two clusters need two prefixes",
+                owner.cluster, ours.cluster
+            )));
+        }
+        let successor = owner.owner_id();
+        match self.holder {
+            Holder::Command if owner.is(ours) => None,
+            Holder::Command => Some(Standing::Fenced(format!(
+                "another rebuild has taken the prefix of the object store meanwhile, and {successor} owns it now"
+            ))),
+            Holder::Node if owner.supersedes(ours) => Some(Standing::Fenced(format!(
+                "this cluster is fenced: it was rebuilt elsewhere, and {successor} owns its prefix now. Send spans there, and \
+                 recover those on these disks with `vivace salvage`"
+            ))),
+            Holder::Node => {
+                let refusal = owner.check_name(&self.claim.name).err()?;
+                Some(Standing::Foreign(refusal.to_string()))
+            }
+        }
+    }
+
+    /// Writes the missing file, if nothing names another owner, and returns its content afterwards.
+    async fn reclaim(&self, ours: &Owner, has_root: bool) -> Result<Owner> {
         let standing = self.standing.lock().clone();
-        let may_claim = match (by_catalog(&self.objects, &self.prefix).await?, standing) {
-            (Some(owner), _) if owner.cluster != ours.cluster => return Ok(owner),
-            (_, Standing::Fenced(_) | Standing::Foreign(_)) => false,
-            (Some(_), _) => true,
-            (None, Standing::Owner { .. }) => !self.claim.may_vanish,
-            (None, Standing::Unknown) if (self.claim.has_objects)() => false,
+        let may_claim = match standing {
+            Standing::Fenced(_) | Standing::Foreign(_) => false,
+            _ if has_root => true,
+            Standing::Owner { .. } => !self.claim.may_vanish,
+            Standing::Unknown if (self.claim.has_objects)() => false,
             // Nothing shows that the prefix was ever ours, so a rival has the same right.
-            (None, Standing::Unknown) => return claim(&self.objects, &self.prefix, ours).await,
+            Standing::Unknown => return claim(&self.objects, &self.prefix, ours).await,
         };
         if !may_claim {
             return Err(self.missing_owner_error());
@@ -204,10 +246,41 @@ impl OwnedStore {
             found(self.objects.delete(&ping).await)?;
             tracing::warn!("a new node, a rebuild or a purge has asked for this cluster's prefix, and is refused");
         }
-        if self.has_outlived_hibernation(&owner) {
+        if self.holder == Holder::Node && self.has_outlived_hibernation(&owner) {
             self.rewrite(&owner, None).await?;
         }
         Ok(())
+    }
+
+    /// Runs the work of a new owner that has no node yet, and answers pings meanwhile.
+    ///
+    /// Errors: those of `work`, or the prefix has another owner at its end.
+    pub(crate) async fn keep_while<T>(
+        &self,
+        settings: &NodeSettings,
+        work: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        let answer_until_lost = async {
+            loop {
+                tokio::time::sleep(check_interval(settings)).await;
+                // Any other failure comes up again in the last check.
+                let _ = self.show_life().await;
+                if let Some(loss) = self.loss() {
+                    return loss;
+                }
+            }
+        };
+        let outcome = tokio::select! {
+            biased;
+            loss = answer_until_lost => Err(anyhow::Error::msg(loss)),
+            outcome = work => outcome,
+        };
+        let last_check = self.check().await;
+        match self.loss() {
+            // The operator would take the store's wording for a lack of permissions.
+            Some(loss) => Err(anyhow::Error::msg(loss)),
+            None => outcome.and_then(|done| Ok(last_check.map(|_| done)?)),
+        }
     }
 
     /// Why the prefix is not this cluster's, if the last check has found that.
@@ -223,14 +296,14 @@ impl OwnedStore {
         matches!(*self.standing.lock(), Standing::Foreign(_))
     }
 
-    /// Checks ownership before a write or removal. If the volume can be unmounted, the write succeeds only after a
-    /// second check.
+    /// Confirms the ownership before a write and after it. A rebuild may have missed a write that has outlasted the lease, so that
+    /// write must fail: its spans then stay in the log, from which they can be salvaged.
     pub(super) async fn while_owned<T>(&self, write: impl Future<Output = Result<T>>) -> Result<T> {
         self.confirm().await?;
         let written = write.await?;
-        if self.claim.may_vanish {
-            self.confirm().await?;
-        }
+        // Only as text, because a refusal among the causes would say that the write has had no effect.
+        let confirmed = self.confirm().await;
+        confirmed.map_err(|error| unusable(error.to_string()))?;
         Ok(written)
     }
 
@@ -257,94 +330,5 @@ impl fmt::Debug for OwnedStore {
         f.debug_struct("OwnedStore")
             .field("key", &self.key)
             .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Display for OwnedStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.objects, f)
-    }
-}
-
-/// A shared handle to the store, for streams that must own it.
-#[derive(Debug)]
-pub(crate) struct Owned(pub(crate) Arc<OwnedStore>);
-
-impl fmt::Display for Owned {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
-}
-
-/// A multipart upload that checks ownership when it completes.
-#[derive(Debug)]
-struct OwnedUpload {
-    parts: Box<dyn MultipartUpload>,
-    owned: Arc<OwnedStore>,
-}
-
-#[async_trait::async_trait]
-impl MultipartUpload for OwnedUpload {
-    fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        self.parts.put_part(data)
-    }
-
-    async fn complete(&mut self) -> Result<PutResult> {
-        self.owned.while_owned(self.parts.complete()).await
-    }
-
-    async fn abort(&mut self) -> Result<()> {
-        self.parts.abort().await
-    }
-}
-
-#[async_trait::async_trait]
-impl ObjectStore for Owned {
-    async fn put_opts(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {
-        let write = self.0.objects.put_opts(location, payload, opts);
-        self.0.while_owned(write).await
-    }
-
-    async fn put_multipart_opts(&self, location: &Path, opts: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
-        self.0.confirm().await?;
-        let parts = self.0.objects.put_multipart_opts(location, opts).await?;
-        let owned = Arc::clone(&self.0);
-        Ok(Box::new(OwnedUpload { parts, owned }))
-    }
-
-    async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.0.objects.get_opts(location, options).await
-    }
-
-    async fn get_ranges(&self, location: &Path, ranges: &[std::ops::Range<u64>]) -> Result<Vec<bytes::Bytes>> {
-        self.0.objects.get_ranges(location, ranges).await
-    }
-
-    fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        let store = Arc::clone(&self.0);
-        let confirmed = async move {
-            match store.confirm().await {
-                Ok(()) => store.objects.delete_stream(locations),
-                Err(error) => stream::iter([Err(error)]).boxed(),
-            }
-        };
-        stream::once(confirmed).flatten().boxed()
-    }
-
-    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.0.objects.list(prefix)
-    }
-
-    fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.0.objects.list_with_offset(prefix, offset)
-    }
-
-    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.0.objects.list_with_delimiter(prefix).await
-    }
-
-    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        let write = self.0.objects.copy_opts(from, to, options);
-        self.0.while_owned(write).await
     }
 }

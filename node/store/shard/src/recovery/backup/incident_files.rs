@@ -16,7 +16,8 @@ pub(super) async fn keys(store: &Store) -> Result<Vec<String>> {
 pub(crate) async fn copy(source: &Store, target: &Store) -> Result<usize> {
     let mut copied = 0;
     for are_archives in [false, true] {
-        let mut keys = keys(source).await?;
+        let listed = source.list_unconfirmed(INCIDENTS_FOLDER).map_ok(|(key, _)| key);
+        let mut keys: Vec<String> = listed.try_collect().await?;
         keys.retain(|key| key.contains("=archive") == are_archives);
         let copies = stream::iter(keys).map(|key| async move {
             match source.get_optional(&key).await? {

@@ -119,6 +119,11 @@ impl Index {
         self.lost_number().or(newest).unwrap_or(0) + 1
     }
 
+    /// Whether the object with this key may have been deleted on purpose: a run has given it up, or the backup was emptied.
+    pub(super) fn may_have_deleted(&self, key: &str) -> bool {
+        self.snapshots.is_empty() || self.unneeded_from.contains_key(key)
+    }
+
     /// The snapshot of a number, or the newest.
     pub(super) fn find(&self, number: Option<u64>) -> super::Result<&Snapshot> {
         let is_wanted = |snapshot: &&Snapshot| number.is_none_or(|number| number == snapshot.number);

@@ -20,12 +20,12 @@ use super::index::Index;
 use super::snapshot::{self, Snapshot};
 use super::{Backup, BackupError, Defect, Registration, Result, Verification, encode_root, expiry, incident_files};
 use crate::Error;
-use crate::recovery::rebuild::{RebuildOptions, Rebuilt, is_merged, rebuild};
+use crate::recovery::rebuild::{Confirmation, RebuildOptions, Rebuilt, rebuild_confirming};
 use crate::recovery::restore::ROUNDS_MAX;
 use crate::store::incomplete_uploads::IncompleteUpload;
 use crate::store::transfer::marks::{Mark, marked_object, marked_objects};
 use crate::store::transfer::{self, Archived, Fault, Mended, STREAMS, Sizes};
-use crate::store::{POLICIES_KEY, Store};
+use crate::store::{POLICIES_KEY, Store, is_merged};
 
 /// With more objects that cannot be read, the bucket is failing as a whole.
 const UNREADABLE_MAX: usize = 16;
@@ -237,11 +237,14 @@ impl Backup {
         }
         let registration = known.unwrap_or_else(|| Registration::new(&self.location));
         check_owner(source, &registration, former.newest())?;
-        // The source records the backup before any span is copied. The store of a fenced cluster refuses this write.
+        // The source records the backup before any span is copied.
         registration.write(source.store).await?;
 
-        let present = transfer::sizes(&self.data()).await?;
-        let rebuilt = rebuild(source.store, source.cluster, RebuildOptions::default(), new_block_id).await;
+        // Confirming every copy would cost a request for each in every run. The verification finds the other losses.
+        let listed = self.data().list_confirming("", |key| former.may_have_deleted(key));
+        let present = transfer::sizes_in(listed).await?;
+        let (options, confirmation) = (RebuildOptions::default(), Confirmation::NewBlocks);
+        let rebuilt = rebuild_confirming(source.store, source.cluster, options, confirmation, new_block_id).await;
         let has_had_root = former.newest().is_some_and(|newest| newest.revision > 0);
         let is_checkpoint_unusable = match &rebuilt {
             Ok(rebuilt) => rebuilt.report.root.is_none() && has_had_root,

@@ -147,15 +147,19 @@ pub(super) fn is_json(bytes: &[u8]) -> bool {
     serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok()
 }
 
-/// Folders are named by version 7 UUIDs, so they sort by time.
+/// The folder whose catalog has this key, if it is newer than `known`. Folders are named by version 7 UUIDs, so they sort by time.
+fn newer_folder<'a>(key: &'a str, known: Option<&Snapshot>) -> Option<&'a str> {
+    let folder = key.strip_suffix(CATALOG)?.strip_suffix('/')?;
+    known
+        .is_none_or(|known| known.folder.as_str() < folder)
+        .then_some(folder)
+}
+
 pub(super) async fn newer_folders(data: &Store, known: Option<&Snapshot>) -> Result<NewerFolders> {
     let mut newer = NewerFolders::default();
-    let keys: Vec<String> = data.list(FOLDERS).map_ok(|(key, _)| key).try_collect().await?;
-    let mut folders = Vec::from_iter(
-        keys.iter()
-            .filter_map(|key| key.strip_suffix(CATALOG)?.strip_suffix('/')),
-    );
-    folders.retain(|folder| known.is_none_or(|known| known.folder.as_str() < *folder));
+    let listed = data.list_confirming(FOLDERS, |key| newer_folder(key, known).is_some());
+    let keys: Vec<String> = listed.map_ok(|(key, _)| key).try_collect().await?;
+    let mut folders = Vec::from_iter(keys.iter().filter_map(|key| newer_folder(key, known)));
     folders.sort_unstable();
     for folder in folders {
         let record = data.below(folder).get_optional(RECORD).await?;

@@ -35,7 +35,7 @@ pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, V
         if !std::mem::replace(&mut lists_again, listing == 0) {
             break;
         }
-        let mut listed = store.list("");
+        let mut listed = store.list_unconfirmed("");
         while let Some((key, meta)) = listed.try_next().await? {
             if !seen.insert(key.clone()) {
                 continue;

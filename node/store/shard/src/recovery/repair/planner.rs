@@ -181,11 +181,12 @@ impl Repairs {
         Ok(())
     }
 
-    /// The objects that the bucket does not list with their full length.
+    /// The objects that the bucket does not have with their full length.
     async fn absent_objects(&self) -> Result<BTreeSet<ObjectId>> {
         let view = self.options.catalog.view();
         let mut absent = BTreeSet::from_iter(view.objects().map(|object| object.id));
-        let mut listed = self.options.store.list_data();
+        let is_named = |key: &str| object_of(key).is_some_and(|id| view.object(id).is_some());
+        let mut listed = self.options.store.list_data(is_named);
         while let Some((key, meta)) = listed.try_next().await? {
             let object = object_of(&key).and_then(|id| view.object(id));
             if let Some(object) = object.filter(|object| object.bytes == meta.size) {
