@@ -2,12 +2,13 @@
 //!
 //! Injected faults: requests fail before they have an effect, or after it (the reply is lost); all requests but reads
 //! are delayed; the store is unavailable for a while; uploads are denied, time out or exceed a quota. Listings and reads are strongly consistent, as in S3.
-//! Conditions may be ignored, and one write may arrive long after it has timed out.
+//! Conditions may be ignored, one write may arrive long after it has timed out, and listings may keep showing deleted objects.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::ThreadId;
 use std::time::Duration;
 
@@ -17,8 +18,8 @@ use futures::{FutureExt as _, StreamExt as _};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
-    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    ObjectStoreExt as _, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use parking_lot::Mutex;
 use shard::cataloging::catalog_checkpoint::{MANIFESTS, ROOTS};
@@ -93,6 +94,9 @@ struct Inner {
     next_merge_millis: Mutex<Option<u64>>,
     ignores_conditions: AtomicBool,
     late_put: Mutex<Option<LatePut>>,
+    /// The deleted objects that listings show; `None` while listings are exact.
+    deleted: Mutex<Option<BTreeMap<Path, ObjectMeta>>>,
+    writes: AtomicU64,
 }
 
 /// Clones share the bucket.
@@ -111,11 +115,41 @@ impl Bucket {
             next_merge_millis: Mutex::default(),
             ignores_conditions: AtomicBool::new(false),
             late_put: Mutex::default(),
+            deleted: Mutex::default(),
+            writes: AtomicU64::new(0),
         }))
     }
 
     pub(crate) fn ignore_conditions(&self) {
         self.0.ignores_conditions.store(true, Ordering::Relaxed);
+    }
+
+    /// From now on, listings keep showing the objects that are deleted, as those of Garage can.
+    pub(crate) fn list_deleted_objects(&self) {
+        self.0.deleted.lock().get_or_insert_default();
+    }
+
+    /// The number of uploads and deletions that have taken effect.
+    pub(crate) fn writes(&self) -> u64 {
+        self.0.writes.load(Ordering::Relaxed)
+    }
+
+    fn remember_deletion(&self, path: &Path) {
+        if let Some(deleted) = &mut *self.0.deleted.lock()
+            && let Some(Ok(meta)) = self.0.objects.head(path).now_or_never()
+        {
+            deleted.insert(path.clone(), meta);
+        }
+    }
+
+    /// The listing that a client gets.
+    fn list_below(&self, prefix: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
+        let Some(mut listed) = self.0.deleted.lock().clone() else {
+            return self.0.objects.list(Some(prefix));
+        };
+        listed.extend(self.listing().into_iter().map(|meta| (meta.location.clone(), meta)));
+        listed.retain(|path, _| path.prefix_matches(prefix));
+        futures::stream::iter(listed.into_values().map(Ok)).boxed()
     }
 
     /// See [`LatePut`].
@@ -316,6 +350,7 @@ impl ObjectStore for Bucket {
         self.send_request("put", location).await?;
         let times_out = self.admit_upload(location, payload.content_length() as u64)?;
         let put = self.0.objects.put_opts(location, payload, options).await;
+        self.0.writes.fetch_add(1, Ordering::Relaxed);
         self.send_reply().await?;
         if times_out { Err(failed("timed out")) } else { put }
     }
@@ -345,6 +380,8 @@ impl ObjectStore for Bucket {
                 async move {
                     let location = location?;
                     this.send_request("delete", &location).await?;
+                    this.remember_deletion(&location);
+                    this.0.writes.fetch_add(1, Ordering::Relaxed);
                     let one = futures::stream::iter([Ok(location.clone())]).boxed();
                     for deleted in this.0.objects.delete_stream(one).collect::<Vec<_>>().await {
                         deleted?;
@@ -365,7 +402,7 @@ impl ObjectStore for Bucket {
         let listed = async move {
             let root = prefix.clone().unwrap_or_default();
             match this.send_request("list", &root).await {
-                Ok(()) => this.0.objects.list(prefix.as_ref()),
+                Ok(()) => this.list_below(&root),
                 Err(error) => futures::stream::iter([Err(error)]).boxed(),
             }
         };

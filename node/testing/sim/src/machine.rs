@@ -136,6 +136,8 @@ pub(crate) struct Machine {
     /// When the process was paused, as by SIGSTOP; `None` while it runs.
     paused_since: Option<u64>,
     next_write: u64,
+    /// The number of writes to its log so far.
+    pub(crate) log_writes: u64,
     /// How long a write and sync of the log takes.
     pub(crate) sync_millis: (u64, u64),
     /// Whether the machine's shards have paused applying committed entries.
@@ -169,6 +171,7 @@ impl Machine {
             process: None,
             paused_since: None,
             next_write: 0,
+            log_writes: 0,
             sync_millis: (1, 4),
             apply_paused: watch::Sender::new(false),
             shards: None,
@@ -374,6 +377,7 @@ impl Machine {
             if let Some(wal) = wal
                 && wal.drive()
             {
+                self.log_writes += 1;
                 self.environment.world.count(b'w', self.place as u64, 0);
                 self.next_write = now + self.rng.between(self.sync_millis.0, self.sync_millis.1);
             }

@@ -27,7 +27,8 @@
 //! - I14 metrics from spans count a committed span at one node only, and every one while no node is killed or cut off;
 //! - I13 and I16 retention deletes nothing early, and resumes by itself under a quota, refusals and nightly stops
 //!   (`run::liveness`), and with wrong clocks and backups (`run::clock_faults`);
-//! - I17 of racing, paused and rebuilt clusters one writes, in a store that ignores conditions ([`ownership`]);
+//! - I17 of racing, paused, rebuilt and purged clusters one writes or deletes, in a store that ignores conditions and lists
+//!   deleted objects ([`ownership`]);
 //! - searches, metrics, tag values and traces agree with a naive evaluator, while late spans, parts, copies and links
 //!   arrive, flush and merge between the scans of each query (`run::oracle`), with and without word indexes;
 //! - counts of requests equal the spans (`run::request_counts`);

@@ -3,7 +3,14 @@
 //! 1. They race for the vacant prefix while they crash and pause, and one write arrives late. Exactly one starts.
 //! 2. The owner is paused while it writes a root, and two rebuilds race. Then that root arrives, and so does a renewal of
 //!    `owner.json`, and the former owner resumes while no node of the new epoch runs. It changes nothing.
-//! 3. One cluster goes on, and a last rebuild finds all its blocks.
+//! 3. One cluster goes on, and another rebuild finds all its blocks.
+//! 4. An owner wakes up during a rebuild, and rebuilds are killed ([`rebuilds`]). No span is lost or counted twice.
+//! 5. Fenced owners try a purge, a rebuild overtakes a purge, and a new cluster follows a killed purge ([`purges`]).
+//!
+//! In half of the seeds, listings show every object that was ever deleted.
+
+mod purges;
+mod rebuilds;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,6 +31,8 @@ use crate::spans::Spans;
 use crate::world::World;
 
 const MACHINES: usize = 4;
+/// A purge refuses to empty a whole bucket.
+const PREFIX: &str = "traces-of-main";
 const OWNER: &str = "owner.json";
 const SETTINGS: &str = "
 listen: {otlp_grpc: '127.0.0.1:1', otlp_http: '127.0.0.1:2', http: '127.0.0.1:3', peer: '127.0.0.1:7946'}
@@ -60,6 +69,7 @@ pub(crate) fn run(seed: u64, world: &Arc<World>) -> anyhow::Result<()> {
     let (net, bucket) = (Net::new(Arc::clone(world), seed), Bucket::new(Arc::clone(world), seed));
     bucket.ignore_conditions();
     let mut settings = settings::parse(SETTINGS)?;
+    settings.storage.prefix = PREFIX.to_owned();
     settings.wal.segment_bytes = settings::ByteSize::kib(256);
     settings.wal.quota_bytes = settings::ByteSize::mib(32);
     let environment = Environment {
@@ -88,18 +98,32 @@ pub(crate) fn run(seed: u64, world: &Arc<World>) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn path_of(key: &str) -> Path {
+    Path::from(format!("{PREFIX}/{key}"))
+}
+
 impl Contest {
     fn execute(&mut self) -> anyhow::Result<()> {
+        if self.rng.per_mille(500) {
+            self.bucket.list_deleted_objects();
+        }
         let first = self.race()?;
+        let first_file = self.read(OWNER)?;
         let [one, other, last] = [1, 2, 3].map(|step| (first + step) % MACHINES);
         let second = self.fence(first, [one, other])?;
         let stored = self.stored_spans(second);
-        self.machines[second].crash(Crash::KeepAll);
+        self.machines.iter_mut().try_for_each(Machine::wipe)?;
         self.start_rebuild(last)?;
-        self.until("the last rebuild starts", |contest| contest.is_open(last))?;
+        self.finish_rebuild(last)?;
         let found = self.stored_spans(last);
         ensure!(found >= stored, "a rebuild finds {found} of {stored} spans");
-        self.check_objects(last)
+        self.check_objects(last)?;
+
+        self.rebuild_beside_waking_owner(last, one)?;
+        self.kill_rebuilds(one, other)?;
+        self.purge_as_former_owners(other, &first_file)?;
+        self.rebuild_during_purge(other, one)?;
+        self.purge_and_begin_again(one)
     }
 
     /// Returns the owner.
@@ -115,8 +139,8 @@ impl Contest {
         // The file itself, or one of its claims.
         let skipped = self.rng.below(2 * MACHINES as u64);
         match self.rng.per_mille(500) {
-            true => self.bucket.hold_put(|key| key == OWNER, 0),
-            false => self.bucket.hold_put(|key| key.starts_with(OWNER), skipped),
+            true => self.bucket.hold_put(|key| key.ends_with(OWNER), 0),
+            false => self.bucket.hold_put(|key| key.contains(OWNER), skipped),
         }
         for _ in 0..FAULTS_MILLIS {
             let place = self.rng.below(MACHINES as u64) as usize;
@@ -153,7 +177,7 @@ impl Contest {
         for machine in self.machines.iter_mut().filter(|machine| machine.place != former) {
             machine.wipe()?;
         }
-        self.bucket.hold_put(|key| key.starts_with(ROOTS), 0);
+        self.bucket.hold_put(|key| key.contains(ROOTS), 0);
         self.has_load = true;
         self.until("the owner writes a root", |contest| contest.bucket.holds_a_put())?;
         self.has_load = false;
@@ -166,8 +190,7 @@ impl Contest {
             self.wait(millis);
         }
         self.until("a rebuild writes a root", |contest| {
-            let has_ended = |place| contest.is_open(place) || !contest.machines[place].is_up();
-            rivals.into_iter().all(has_ended) && contest.newest_root() != former_root
+            rivals.into_iter().all(|rival| contest.has_ended(rival)) && contest.newest_root() != former_root
         })?;
         // Requests that are under way may still arrive.
         self.wait(100);
@@ -176,8 +199,7 @@ impl Contest {
         }
         let root = self.newest_root();
         self.bucket.land_held_put()?;
-        let (key, objects) = (Path::from(OWNER), self.bucket.objects());
-        objects.put(&key, renewal.clone().into()).now_or_never().transpose()?;
+        self.write(OWNER, &renewal)?;
         ensure!(self.newest_root() == root, "a late root has replaced {root:?}");
         self.machines[former].resume();
         self.wait(100);
@@ -196,17 +218,37 @@ impl Contest {
     }
 
     fn start_rebuild(&mut self, place: MachineId) -> anyhow::Result<()> {
+        let is_forced = self.rng.per_mille(500);
+        self.start_rebuild_with(place, is_forced)
+    }
+
+    fn start_rebuild_with(&mut self, place: MachineId, is_forced: bool) -> anyhow::Result<()> {
         let cluster = &mut self.machines[place].environment.settings.cluster;
-        (cluster.rebuild, cluster.rebuild_force) = (true, self.rng.per_mille(500));
+        (cluster.rebuild, cluster.rebuild_force) = (true, is_forced);
         self.machines[place].start()
+    }
+
+    fn finish_rebuild(&mut self, place: MachineId) -> anyhow::Result<()> {
+        self.until("a rebuild ends", |contest| contest.has_ended(place))?;
+        ensure!(self.is_open(place), "a rebuild without a rival fails");
+        Ok(())
+    }
+
+    /// Whether the start of a node has succeeded or failed.
+    fn has_ended(&self, place: MachineId) -> bool {
+        self.is_open(place) || !self.machines[place].is_up()
+    }
+
+    fn load(&mut self, millis: u64) {
+        self.has_load = true;
+        self.wait(millis);
+        self.has_load = false;
     }
 
     /// Sends spans for a while, and returns the machines whose catalog has grown.
     fn writers(&mut self) -> BTreeSet<MachineId> {
         let before = Vec::from_iter((0..MACHINES).map(|place| self.stored_spans(place)));
-        self.has_load = true;
-        self.wait(LOAD_MILLIS);
-        self.has_load = false;
+        self.load(LOAD_MILLIS);
         (0..MACHINES)
             .filter(|place| self.stored_spans(*place) > before[*place])
             .collect()
@@ -257,10 +299,11 @@ impl Contest {
         })
     }
 
-    /// The ETag of each key. It changes with every write.
+    /// The ETag of each key below the prefix. It changes with every write.
     fn contents(&self) -> BTreeMap<String, Option<String>> {
         let listed = self.bucket.listing().into_iter();
-        listed.map(|object| (object.location.into(), object.e_tag)).collect()
+        let key_of = |path: &Path| Path::from_iter(path.parts().skip(1)).to_string();
+        listed.map(|object| (key_of(&object.location), object.e_tag)).collect()
     }
 
     fn newest_root(&self) -> Option<(String, Option<String>)> {
@@ -268,8 +311,19 @@ impl Contest {
     }
 
     fn read(&self, key: &str) -> anyhow::Result<bytes::Bytes> {
-        let read = async { self.bucket.objects().get(&key.into()).await?.bytes().await };
+        let read = async { self.bucket.objects().get(&path_of(key)).await?.bytes().await };
         Ok(read.now_or_never().context("the in-memory store never blocks")??)
+    }
+
+    fn owner_file(&self) -> anyhow::Result<serde_json::Value> {
+        Ok(serde_json::from_slice(&self.read(OWNER)?)?)
+    }
+
+    fn write(&self, key: &str, content: &bytes::Bytes) -> anyhow::Result<()> {
+        let path = path_of(key);
+        let put = self.bucket.objects().put(&path, content.clone().into());
+        put.now_or_never().context("the in-memory store never blocks")??;
+        Ok(())
     }
 
     fn check_objects(&self, place: MachineId) -> anyhow::Result<()> {
