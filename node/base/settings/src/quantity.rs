@@ -53,9 +53,10 @@ const BYTES: [(&str, u64); 9] = [
 ];
 
 const PERIOD_EXAMPLE: &str = "\"30s\", \"2m\" or \"14d\"";
-const PERIOD_UNITS: &str = "ns, us, ms, s, m, h, d, w";
-/// Nanoseconds per unit, longest first: printing takes each as often as it fits. A day is always 24 hours.
-const PERIODS: [(&str, u64); 8] = [
+const PERIOD_UNITS: &str = "ns, us, ms, s, m, h, d, w, y";
+/// Nanoseconds per unit, longest first: printing takes each as often as it fits. A day is always 24 hours, and a year 365 days.
+const PERIODS: [(&str, u64); 9] = [
+    ("y", 31_536_000_000_000_000),
     ("w", 604_800_000_000_000),
     ("d", 86_400_000_000_000),
     ("h", 3_600_000_000_000),
@@ -192,8 +193,8 @@ impl fmt::Display for Period {
         if nanos == 0 {
             return f.write_str("0s");
         }
-        // Weeks are read but not written: `14d` is clearer than `2w`.
-        for (unit, scale) in &PERIODS[1..] {
+        // Years and weeks are read but not written: `14d` is clearer than `2w`, and release 0.6 refuses `1y`.
+        for (unit, scale) in &PERIODS[2..] {
             if nanos >= *scale {
                 write!(f, "{}{unit}", nanos / scale)?;
                 nanos %= scale;

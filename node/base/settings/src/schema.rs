@@ -115,7 +115,7 @@ inline_schema!(
 );
 inline_schema!(
     Period,
-    json_schema!({"type": "string", "pattern": "^([0-9]+(ns|us|ms|s|m|h|d|w))+$", "examples": ["90s"]})
+    json_schema!({"type": "string", "pattern": "^([0-9]+(ns|us|ms|s|m|h|d|w|y))+$", "examples": ["90s"]})
 );
 inline_schema!(
     ListenAddress,

@@ -88,13 +88,18 @@ fn periods_are_read() {
 }
 
 #[test]
+fn a_year_is_read_as_in_the_resources_and_written_in_days() {
+    assert_eq!("1y2d".parse::<Period>().unwrap().to_string(), "367d");
+}
+
+#[test]
 fn errors_for_invalid_periods_give_an_example() {
     for (text, message) in [
         ("30", r#""30" has no unit: write "30s", "2m" or "14d""#),
         ("1h30", r#""1h30" has no unit: write "30s", "2m" or "14d""#),
         (
-            "3y",
-            r#""3y" has an unknown unit "y": use one of ns, us, ms, s, m, h, d, w"#,
+            "3mo",
+            r#""3mo" has an unknown unit "mo": use one of ns, us, ms, s, m, h, d, w, y"#,
         ),
         (
             "1 h",
