@@ -97,6 +97,8 @@ pub struct Lookups {
     pub retained_claims: BTreeMap<String, Vec<String>>,
     /// Tenants that have spans.
     pub stored_tenants: StoredTenants,
+    /// The time of the observation.
+    pub now: jiff::Timestamp,
     /// The limits in the nodes' current settings.
     pub former_limits: Box<LimitSettings>,
     /// The access control in those settings; `None` if they are missing or damaged.

@@ -65,6 +65,7 @@ pub enum ObserveError {
 pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestamp) -> Result<Observed, ObserveError> {
     let (client, cluster) = (&context.client, Locator::of(resource));
     let mut lookups = lookup::read(client, resource).await?;
+    lookups.now = now;
     let certificate_secrets = certificates::read(client, cluster).await?;
     let client_tls_secrets = Box::new(client_tls::read(client, cluster).await?);
     let token_secrets = tokens::read(client, cluster).await?;

@@ -1,7 +1,7 @@
 //! The TracingTenant finalizer: a tenant with `deletionPolicy: Delete` stays until its spans are deleted.
 //!
-//! Such a tenant gets the shortest retention ([`crate::cluster::tenants`]); the finalizer holds the resource until that
-//! has passed and the tenant has no spans left. **Always holds:** no finalizer stays on a tenant whose spans are not
+//! The nodes are told to delete such a tenant ([`crate::cluster::tenants`]); the finalizer holds the resource for over an hour,
+//! and until the tenant has no spans left. **Always holds:** no finalizer stays on a tenant whose spans are not
 //! being deleted: one with another policy, one that was rejected, one whose cluster is gone.
 
 use std::time::Duration;

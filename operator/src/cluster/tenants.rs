@@ -2,8 +2,8 @@
 //!
 //! Owns [`resolve`], which turns a cluster's limits and all TracingTenants that name it into the node's limit settings
 //! and one verdict per TracingTenant. Pure. **Always holds:** of two resources for one tenant id the older one wins; no
-//! tenant keeps spans longer than the cluster's maximum; a tenant that is being deleted with its data gets the shortest
-//! retention until no spans are left.
+//! tenant keeps spans longer than the cluster's maximum; a tenant that is being deleted with its data is among the
+//! deletions until no spans are left, with a time at which its resource still held the tenant id.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Display;
@@ -11,7 +11,7 @@ use std::fmt::Display;
 use crds::cluster::security::AuthMode;
 use crds::tenant::{TenantDeletionPolicy, TenantEffective, TenantGrafana, TenantLimits};
 use crds::{Period, Size, TracingClusterSpec, TracingTenant};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
@@ -23,8 +23,11 @@ use crate::cluster::{Cluster, Lookups, Problem, privacy, ratchet, retention_rule
 
 /// The tenant id of a single-tenant cluster.
 const SINGLE: &str = settings::listen::SINGLE_TENANT;
-/// The shortest retention that a node accepts.
+/// The shortest retention that a node accepts. Nodes of release 0.6 delete a tenant by it, and the status shows it for every tenant
+/// that is being deleted.
 pub(crate) const SHORTEST: settings::Period = settings::limits::RETENTION_MIN;
+/// The time of a deletion moves on in steps of this length, for the spans that were stored after the resource's deletion.
+const DELETION_STEP: SignedDuration = SignedDuration::from_mins(15);
 
 /// A TracingTenant that names the cluster, with the labels of its namespace.
 #[derive(Debug, Clone, PartialEq)]
@@ -92,6 +95,8 @@ pub struct Tenants {
     pub patches: BTreeMap<String, LimitsPatch>,
     /// Ids of the tenants whose spans are refused, because their rules are not known.
     pub suspended: Vec<String>,
+    /// The tenants whose spans are being deleted, with the time until which their stored blocks go.
+    pub deletions: BTreeMap<String, Timestamp>,
     /// The holders for the nodes to store ([`adoption`]), by tenant id.
     pub holders: BTreeMap<String, String>,
     /// Why the limits of an accepted TracingTenant are not in effect, by tenant id.
@@ -198,7 +203,7 @@ pub(crate) fn resolve(
         let is_deleted = tenant.metadata.deletion_timestamp.is_some();
         let is_leaving = is_deleted && tenant.spec.deletion_policy == TenantDeletionPolicy::Delete;
         // Only a resource that was accepted before its deletion has the finalizer. If its policy has become Retain
-        // since, its own retention has to replace the shortest one.
+        // since, its own entry has to end the deletion.
         if is_deleted && !tenant.finalizers().iter().any(|name| name == crate::names::FINALIZER) {
             continue;
         }
@@ -209,13 +214,15 @@ pub(crate) fn resolve(
             .and_then(|()| adoption::check(tenant, namespace, (&id, accepted.contains(&id)), spec, stored));
         let (outcome, note) = match admitted {
             Ok(()) => {
-                let mut entry = tenant_policy::entry(tenant, spec, &tenants.defaults, former.get(&id));
+                let entry = tenant_policy::entry(tenant, spec, &tenants.defaults, former.get(&id));
                 let mut limits = tenants.defaults.patched(&entry.patch.clone().unwrap_or_default());
                 if is_leaving {
                     limits.retention = SHORTEST;
-                    // The last entry outlives the resource, and must not delete the spans of a later tenant.
-                    if !matches!(stored, StoredTenants::Known(stored) if !stored.contains_key(&id)) {
-                        entry.patch.get_or_insert_default().retention = Some(SHORTEST);
+                    let is_gone = matches!(stored, StoredTenants::Known(stored) if !stored.contains_key(&id));
+                    if let Some(deleted) = tenant.metadata.deletion_timestamp.as_ref().filter(|_| !is_gone) {
+                        tenants
+                            .deletions
+                            .insert(id.clone(), deletion_time(deleted.0, lookups.now));
                     }
                 }
                 taken.insert(id.clone(), format!("{own}/{}", tenant.name_any()));
@@ -261,6 +268,12 @@ pub(crate) fn resolve(
         .verdicts
         .sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
     tenants
+}
+
+/// The last step at or before `now`. Nodes refuse a time in the future, and each new value is a change of their settings.
+fn deletion_time(deleted: Timestamp, now: Timestamp) -> Timestamp {
+    let waited_seconds = now.duration_since(deleted).as_secs().max(0);
+    deleted + SignedDuration::from_secs(waited_seconds - waited_seconds % DELETION_STEP.as_secs())
 }
 
 fn allowed_namespaces(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) -> Option<Selector> {
@@ -472,6 +485,17 @@ fn effective(limits: &Limits, multitenancy: bool) -> TenantEffective {
 }
 
 impl Tenants {
+    /// Adds the deletions to the nodes' limits. Nodes of release 0.6 would refuse `delete_tenants`.
+    pub(crate) fn add_deletions(&self, limits: &mut LimitSettings, runs_0_7: bool) {
+        if runs_0_7 {
+            limits.delete_tenants.clone_from(&self.deletions);
+            return;
+        }
+        for id in self.deletions.keys() {
+            limits.tenants.entry(id.clone()).or_default().retention = Some(SHORTEST);
+        }
+    }
+
     /// Derives the tenants' effective limits again from the nodes' `limits`, which `spec.config` may have changed.
     pub(crate) fn follow(&mut self, limits: &LimitSettings, multitenancy: bool) {
         for verdict in &mut self.verdicts {

@@ -57,6 +57,10 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ("tenancy", "write spec.auth"),
     ("access", "write spec.auth.access"),
     ("limits.tenants", "make a TracingTenant"),
+    (
+        "limits.delete_tenants",
+        "delete a TracingTenant that has deletionPolicy: Delete",
+    ),
     ("limits.tenant_holders", "write spec.auth.tenancy.adopt"),
     (
         "limits.suspended_tenants",
@@ -100,6 +104,7 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     settings.cluster.restore_from.clone_from(&spec.storage.restore_from);
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();
+    cluster.tenants.add_deletions(&mut settings.limits, cluster.runs_0_7);
     settings.limits.retention_bytes_max = crate::cluster::tenants::budget(spec.retention.max_bytes.as_ref());
     settings.limits.suspended_tenants.clone_from(&cluster.tenants.suspended);
     settings.limits.tenant_holders.clone_from(&cluster.tenants.holders);

@@ -48,6 +48,7 @@ mod span_metrics;
 mod stack;
 mod status;
 mod teams;
+mod tenant_deletion;
 #[path = "../../src/test_yaml.rs"]
 mod test_yaml;
 mod translated;

@@ -47,14 +47,10 @@ pub(super) async fn a_tenant_with_policy_delete_waits_for_its_spans_to_expire(ha
     }
     harness
         .kube
-        .until(
-            LONG_TIMEOUT,
-            "the minimum retention for the tenant being deleted",
-            async || {
-                let goes = get("goes").await;
-                Ok(get("stays").await.is_null() && goes["status"]["effective"]["retention"] == "1h")
-            },
-        )
+        .until(LONG_TIMEOUT, "the status of the tenant being deleted", async || {
+            let goes = get("goes").await;
+            Ok(get("stays").await.is_null() && goes["status"]["effective"]["retention"] == "1h")
+        })
         .await
         .unwrap();
     // Changing the policy releases the tenant at once.

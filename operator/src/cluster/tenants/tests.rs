@@ -138,33 +138,55 @@ fn reserved_tenant_ids_are_rejected() {
 }
 
 #[test]
-fn a_tenant_deleted_with_its_spans_gets_the_shortest_retention() {
+fn a_tenant_deleted_with_its_spans_is_deleted_in_the_way_that_its_nodes_understand() {
     let mut leaving = candidate("tracing/a 01 deletionPolicy: Delete, retention: {default: 30d}", &[]);
     let mut left = candidate("tracing/b 01 retention: {default: 30d}", &[]);
     for candidate in [&mut leaving, &mut left] {
         candidate.tenant.metadata.deletion_timestamp = candidate.tenant.metadata.creation_timestamp.clone();
     }
-    let retention = |stored, candidate: &Candidate| {
-        resolved_where(&stored, HEADER, std::slice::from_ref(candidate))
-            .patches
-            .get("a")?
-            .retention
+    let is_deleted = |stored, candidate: &Candidate| {
+        let tenants = resolved_where(&stored, HEADER, std::slice::from_ref(candidate));
+        !tenants.deletions.is_empty()
     };
-    assert_eq!(
-        retention(StoredTenants::Unknown, &leaving),
-        None,
-        "it was never accepted"
-    );
+    assert!(!is_deleted(StoredTenants::Unknown, &leaving), "it was never accepted");
     leaving.tenant.finalizers_mut().push(crate::names::FINALIZER.to_owned());
     let mut retained = leaving.clone();
     retained.tenant.spec.deletion_policy = TenantDeletionPolicy::Retain;
-    let own = Some(settings::Period::days(30));
-    assert_eq!(retention(StoredTenants::Unknown, &retained), own);
-    assert_eq!(retention(StoredTenants::Known(BTreeMap::new()), &leaving), own);
+    assert!(is_deleted(StoredTenants::Unknown, &leaving));
+    assert!(!is_deleted(StoredTenants::Unknown, &retained));
+    assert!(!is_deleted(StoredTenants::Known(BTreeMap::new()), &leaving));
+    let deleted = leaving.tenant.creation_timestamp().unwrap().0;
     let tenants = resolved(HEADER, &[leaving, left]);
-    assert_eq!(tenants.patches["a"].retention, Some(settings::Period::hours(1)));
     assert!(!tenants.patches.contains_key("b"));
     assert_eq!(tenants.active().count(), 0);
+    // Before and during the roll, and after it.
+    for (runs_0_7, retention, until) in [
+        (false, SHORTEST, None),
+        (true, settings::Period::days(30), Some(&deleted)),
+    ] {
+        let mut limits = LimitSettings {
+            tenants: tenants.patches.clone(),
+            ..LimitSettings::default()
+        };
+        tenants.add_deletions(&mut limits, runs_0_7);
+        assert_eq!(
+            (limits.of("a").retention, limits.delete_tenants.get("a")),
+            (retention, until)
+        );
+    }
+}
+
+#[test]
+fn the_time_of_a_deletion_follows_in_steps_and_is_never_in_the_future() {
+    let at = |time: &str| format!("2027-01-09T{time}Z").parse::<Timestamp>().unwrap();
+    for (now, expected) in [
+        ("11:00:00", "12:00:07"),
+        ("12:15:06", "12:00:07"),
+        ("12:15:07", "12:15:07"),
+        ("19:59:00", "19:45:07"),
+    ] {
+        assert_eq!(deletion_time(at("12:00:07"), at(now)), at(expected), "{now}");
+    }
 }
 
 #[test]
