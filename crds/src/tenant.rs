@@ -172,7 +172,7 @@ section! {
         #[serde(skip_serializing_if = "Vec::is_empty")]
         redact: Vec<RedactRule> = Vec::new(),
         /// The default rules of redaction that are switched off. Replaces the cluster's list. Default: the cluster's. Change: live.
-        #[schemars(length(max = 2), extend("x-kubernetes-list-type" = "set"))]
+        #[schemars(length(max = 5), extend("x-kubernetes-list-type" = "set"))]
         #[serde(skip_serializing_if = "Option::is_none")]
         redact_disabled: Option<Vec<DefaultRule>> = None,
         /// Corrections of what counts as a request, a call or a failure. Replaces the cluster's overrides. Default: the cluster's. Change: live.

@@ -61,8 +61,8 @@ fn main() -> anyhow::Result<()> {
             measured.compare("metrics from spans", &with, "<= 0.25 and 1.05");
         }
         if has_redaction {
-            let settings =
-                json!({"limits": {"defaults": {"redact_disabled": ["header-credentials", "url-credentials"]}}});
+            let settings = json!({"limits": {"defaults": {"redact_disabled": ["header-credentials", "url-credentials",
+                    "attribute-credentials", "command-credentials", "known-tokens"]}}});
             let without = runtime.block_on(measure(spans, round, settings, None, 0))?;
             without.compare("the default rules of redaction", &measured, "<= 1.10");
             let scratch = Scratch::new("bench-redact")?;

@@ -28,7 +28,7 @@ use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{
     Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, VERSION, checked, last_valid, location, pod_template,
-    ratchet, span_metrics, tenant_policy, views,
+    privacy, ratchet, span_metrics, tenant_policy, views,
 };
 use crate::names;
 use crate::quantity::{millis, units, written};
@@ -145,6 +145,9 @@ pub fn validate(
     let folder = folder.filter(|_| spec.storage.r#type != StorageType::Filesystem);
     cluster.settings.storage.move_from = folder.map(|folder| Path::new(DATA).join(folder));
     hold_back_client_tls(&mut cluster, lookups);
+    if !cluster.runs_0_7 {
+        privacy::without_rules_of_0_7(&mut cluster.settings.limits);
+    }
     cluster.settings.incidents.tenants = incidents::choices(&cluster, candidates);
     ineffective::record(&mut cluster, candidates);
     Ok(cluster)

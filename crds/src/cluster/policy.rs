@@ -123,7 +123,7 @@ section! {
         #[serde(skip_serializing_if = "Vec::is_empty")]
         redact: Vec<RedactRule> = Vec::new(),
         /// The default rules of redaction that are switched off. The others apply after redact. Default: none. Change: live.
-        #[schemars(length(max = 2), extend("x-kubernetes-list-type" = "set"))]
+        #[schemars(length(max = 5), extend("x-kubernetes-list-type" = "set"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         redact_disabled: Vec<DefaultRule> = Vec::new(),
         /// Name of a Secret whose key `key` has the key of hash: a line of 32 characters or more, and then any former keys.

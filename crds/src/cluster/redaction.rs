@@ -11,6 +11,12 @@ pub enum NamedRule {
     HeaderCredentials,
     /// Passwords, tokens and signatures in URLs.
     UrlCredentials,
+    /// Attributes and map entries whose name denotes a secret.
+    AttributeCredentials,
+    /// Passwords in command lines, Redis commands and SQL statements.
+    CommandCredentials,
+    /// JWTs, private keys, vendors' keys with a known prefix, and the URLs of webhooks and bots.
+    KnownTokens,
     /// Numbers of payment cards, by their issuer and check digit.
     CardNumbers,
 }
@@ -21,6 +27,9 @@ pub enum NamedRule {
 pub enum DefaultRule {
     HeaderCredentials,
     UrlCredentials,
+    AttributeCredentials,
+    CommandCredentials,
+    KnownTokens,
 }
 
 /// One rule of redaction. It has one of attribute, pattern and named.

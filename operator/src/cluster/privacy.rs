@@ -33,6 +33,9 @@ pub(crate) fn in_settings(rules: &[RedactRule]) -> Vec<settings::RedactRule> {
         named: rule.named.map(|named| match named {
             NamedRule::HeaderCredentials => written::NamedRule::HeaderCredentials,
             NamedRule::UrlCredentials => written::NamedRule::UrlCredentials,
+            NamedRule::AttributeCredentials => written::NamedRule::AttributeCredentials,
+            NamedRule::CommandCredentials => written::NamedRule::CommandCredentials,
+            NamedRule::KnownTokens => written::NamedRule::KnownTokens,
             NamedRule::CardNumbers => written::NamedRule::CardNumbers,
         }),
         with: rule
@@ -47,6 +50,9 @@ pub(super) fn disabled_in_settings(rules: &[DefaultRule]) -> Vec<written::NamedR
     let convert = |rule: &DefaultRule| match rule {
         DefaultRule::HeaderCredentials => written::NamedRule::HeaderCredentials,
         DefaultRule::UrlCredentials => written::NamedRule::UrlCredentials,
+        DefaultRule::AttributeCredentials => written::NamedRule::AttributeCredentials,
+        DefaultRule::CommandCredentials => written::NamedRule::CommandCredentials,
+        DefaultRule::KnownTokens => written::NamedRule::KnownTokens,
     };
     rules.iter().map(convert).collect()
 }
@@ -121,6 +127,21 @@ pub fn valid_rules(tenant: &TracingTenant) -> Vec<RedactRule> {
         .filter(|rule| !former.contains(rule) && is_valid(std::slice::from_ref(rule)));
     let lists = [former.iter().chain(added).cloned().collect(), former.clone()];
     lists.into_iter().find(|rules| is_valid(rules)).unwrap_or_default()
+}
+
+/// Leaves out the built-in rules that nodes of 0.6 would refuse. They are all default rules, so upgraded nodes still apply them.
+pub(crate) fn without_rules_of_0_7(limits: &mut settings::LimitSettings) {
+    let is_known = |rule: &settings::RedactRule| rule.named.is_none_or(written::NamedRule::is_known_to_0_6);
+    limits.defaults.redact.retain(is_known);
+    limits.defaults.redact_disabled.retain(|rule| rule.is_known_to_0_6());
+    for patch in limits.tenants.values_mut() {
+        if let Some(rules) = &mut patch.redact {
+            rules.retain(is_known);
+        }
+        if let Some(disabled) = &mut patch.redact_disabled {
+            disabled.retain(|rule| rule.is_known_to_0_6());
+        }
+    }
 }
 
 /// Makes the rules replace the values that they would hash, for nodes without a key.

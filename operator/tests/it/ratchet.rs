@@ -115,3 +115,21 @@ async fn default_rules_are_switched_off_for_the_cluster_and_for_a_tenant() {
     );
     assert_eq!(limits.tenants["single-tenant"].redact_disabled, Some(Vec::new()));
 }
+
+#[tokio::test]
+async fn nodes_of_0_6_get_only_the_rules_that_they_know() {
+    let limits = json!({"limits": {
+        "redactDisabled": ["url-credentials", "known-tokens"],
+        "redact": [{"named": "command-credentials", "with": "drop"}, {"named": "card-numbers"}],
+    }});
+    let kubernetes = running(limits.clone()).await;
+    add_tenant(&kubernetes, "single-tenant", limits);
+    kubernetes.runs("a", "main", 1).await;
+    let has_names = || {
+        let file = kubernetes.get("v1/a/configmaps/main-config").unwrap().to_string();
+        ["url-credentials", "card-numbers", "known-tokens", "command-credentials"].map(|name| file.contains(name))
+    };
+    assert_eq!(has_names(), [true; 4]);
+    edit(&kubernetes, json!({"version": "0.6.0"})).await;
+    assert_eq!(has_names(), [true, true, false, false]);
+}

@@ -290,6 +290,9 @@ spec:
                               minLength: 1
                               pattern: ^[-_A-Za-z0-9]+$
                               type: string
+                            trustEmails:
+                              description: "Whether grants may use the claim email of a token that has no claim email_verified. Set it only if the issuer's users cannot choose their own address. Default: false. Change: live."
+                              type: boolean
                           required:
                           - audiences
                           - issuer
@@ -2673,6 +2676,9 @@ spec:
                           enum:
                           - header-credentials
                           - url-credentials
+                          - attribute-credentials
+                          - command-credentials
+                          - known-tokens
                           - card-numbers
                           type: string
                         pattern:
@@ -2697,8 +2703,11 @@ spec:
                       enum:
                       - header-credentials
                       - url-credentials
+                      - attribute-credentials
+                      - command-credentials
+                      - known-tokens
                       type: string
-                    maxItems: 2
+                    maxItems: 5
                     type: array
                     x-kubernetes-list-type: set
                   redactKeySecretName:
@@ -3944,7 +3953,7 @@ spec:
                     type: string
                 type: object
               version:
-                description: "Version of the nodes. At least 0.5.0. Default: the operator's own version. Change: rolling restart, one node at a time; at most one minor version up, and down only until the new version's formats are finalised."
+                description: "Version of the nodes. At least 0.6.0. Default: the operator's own version. Change: rolling restart, one node at a time; at most one minor version up, and down only until the new version's formats are finalised."
                 maxLength: 64
                 pattern: ^[0-9]+[.][0-9]+[.][0-9]+(-[0-9A-Za-z.-]+)?$
                 type: string

@@ -539,6 +539,9 @@ spec:
                           enum:
                           - header-credentials
                           - url-credentials
+                          - attribute-credentials
+                          - command-credentials
+                          - known-tokens
                           - card-numbers
                           type: string
                         pattern:
@@ -563,8 +566,11 @@ spec:
                       enum:
                       - header-credentials
                       - url-credentials
+                      - attribute-credentials
+                      - command-credentials
+                      - known-tokens
                       type: string
-                    maxItems: 2
+                    maxItems: 5
                     type: array
                     x-kubernetes-list-type: set
                 type: object
@@ -1056,6 +1062,9 @@ spec:
                       enum:
                       - header-credentials
                       - url-credentials
+                      - attribute-credentials
+                      - command-credentials
+                      - known-tokens
                       - card-numbers
                       type: string
                     pattern:

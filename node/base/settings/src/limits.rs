@@ -73,7 +73,7 @@ limits! {
         /// Rules that drop, hash or replace secrets before a span is stored. A tenant's list applies together with the default
         /// one.
         redact: Vec<RedactRule> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
-        /// The default rules that are switched off: `header-credentials`, `url-credentials`. The others apply after `redact`.
+        /// The default rules that are switched off. Every built-in rule but `card-numbers` is one, and applies after `redact`.
         /// A tenant's list replaces the default one.
         redact_disabled: Vec<NamedRule> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// How long spans are kept after their block ends.

@@ -15,7 +15,13 @@ const TEXT_BYTES_MAX: usize = 1_024;
 pub const DROP: &str = "drop";
 pub const HASH: &str = "hash";
 /// The rules that apply unless `redact_disabled` names them. Card numbers are a choice, because ordinary ids look like them.
-pub const DEFAULT_RULES: [NamedRule; 2] = [NamedRule::HeaderCredentials, NamedRule::UrlCredentials];
+pub const DEFAULT_RULES: [NamedRule; 5] = [
+    NamedRule::HeaderCredentials,
+    NamedRule::UrlCredentials,
+    NamedRule::AttributeCredentials,
+    NamedRule::CommandCredentials,
+    NamedRule::KnownTokens,
+];
 
 /// The built-in rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -23,10 +29,41 @@ pub const DEFAULT_RULES: [NamedRule; 2] = [NamedRule::HeaderCredentials, NamedRu
 pub enum NamedRule {
     HeaderCredentials,
     UrlCredentials,
+    AttributeCredentials,
+    CommandCredentials,
+    KnownTokens,
     CardNumbers,
 }
 
-named! { NamedRule { HeaderCredentials = "header-credentials", UrlCredentials = "url-credentials", CardNumbers = "card-numbers", } }
+named! {
+    NamedRule {
+        HeaderCredentials = "header-credentials",
+        UrlCredentials = "url-credentials",
+        AttributeCredentials = "attribute-credentials",
+        CommandCredentials = "command-credentials",
+        KnownTokens = "known-tokens",
+        CardNumbers = "card-numbers",
+    }
+}
+
+impl NamedRule {
+    /// The rule's name in the settings, which is also its label in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::HeaderCredentials => "header-credentials",
+            Self::UrlCredentials => "url-credentials",
+            Self::AttributeCredentials => "attribute-credentials",
+            Self::CommandCredentials => "command-credentials",
+            Self::KnownTokens => "known-tokens",
+            Self::CardNumbers => "card-numbers",
+        }
+    }
+
+    /// Whether nodes of 0.6 know the rule. They refuse settings that name any other.
+    pub fn is_known_to_0_6(self) -> bool {
+        matches!(self, Self::HeaderCredentials | Self::UrlCredentials | Self::CardNumbers)
+    }
+}
 
 section! {
     /// One rule of redaction. It has one of `attribute`, `pattern` and `named`.
@@ -40,7 +77,7 @@ section! {
         /// A regular expression whose matches are redacted in every text. With a group `(?P<secret>…)`, only that part is.
         #[serde(skip_serializing_if = "Option::is_none")]
         pattern: Option<String> = None,
-        /// A built-in rule: `header-credentials`, `url-credentials` or `card-numbers`.
+        /// A built-in rule. All but `card-numbers` apply by default: name one here to give it another `with`.
         #[serde(skip_serializing_if = "Option::is_none")]
         named: Option<NamedRule> = None,
         /// `drop`, `hash`, or the text that replaces the value.
@@ -160,6 +197,19 @@ mod tests {
             let keys = Vec::from_iter(rules.iter().filter_map(|rule| rule.attribute.as_deref()));
             assert_eq!(keys, ["a", "b"], "{text}");
         }
+    }
+
+    /// Nodes of 0.6 read the stored policies during a rolling upgrade, and cannot read a name that they do not know.
+    #[test]
+    fn a_stored_policy_names_no_default_rule_that_is_not_written() {
+        let text = "limits: {defaults: {redact: [{named: card-numbers}], redact_disabled: [known-tokens]}}";
+        let written = crate::policy::Written {
+            limits: crate::parse(text).unwrap().limits,
+            ..Default::default()
+        };
+        let policies = written.policies(&BTreeMap::new(), |_| true);
+        let names = Vec::from_iter(policies[&None].redact.iter().map(|rule| rule.named));
+        assert_eq!(names, [Some(NamedRule::CardNumbers)]);
     }
 
     #[test]

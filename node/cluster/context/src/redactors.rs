@@ -344,26 +344,31 @@ mod tests {
     #[test]
     fn the_default_rules_follow_the_written_ones_unless_they_are_disabled() {
         let tenants = "own: {redact: [{attribute: a}, {named: header-credentials, with: drop}]},
-            one: {redact_disabled: [url-credentials]}, none: {redact_disabled: [url-credentials, header-credentials]}";
+            one: {redact_disabled: [url-credentials, known-tokens]}, none: {redact_disabled: [url-credentials,
+            header-credentials, attribute-credentials, command-credentials, known-tokens]}";
         let mut limits = settings::parse(&format!("{{limits: {{tenants: {{{tenants}}}}}}}"))
             .unwrap()
             .limits;
         let redactors = Redactors::new(&limits, Arc::default());
+        let rest = "url-credentials attribute-credentials command-credentials known-tokens";
         for (tenant, expected) in [
-            ("other", "header-credentials url-credentials"),
-            ("own", "a header-credentials url-credentials"),
-            ("one", "header-credentials"),
-            ("none", ""),
+            ("other", format!("header-credentials {rest}")),
+            ("own", format!("a header-credentials {rest}")),
+            (
+                "one",
+                "header-credentials attribute-credentials command-credentials".to_owned(),
+            ),
+            ("none", String::new()),
         ] {
-            assert_eq!(labels(&redactors, tenant).as_deref(), Ok(expected), "{tenant}");
+            assert_eq!(labels(&redactors, tenant), Ok(expected), "{tenant}");
         }
         limits.defaults.redact_disabled.push(NamedRule::HeaderCredentials);
         redactors.configure(&limits, &[], &[], false);
-        assert_eq!(labels(&redactors, "other").as_deref(), Ok("url-credentials"));
+        assert_eq!(labels(&redactors, "other").as_deref(), Ok(rest));
 
         // The settings file cannot be read.
         redactors.configure(&limits, &[], &[], true);
-        assert_eq!(labels(&redactors, "other").as_deref(), Ok("url-credentials"));
+        assert_eq!(labels(&redactors, "other").as_deref(), Ok(rest));
         assert_eq!(labels(&redactors, "own"), Err(Kind::Unavailable));
     }
 }

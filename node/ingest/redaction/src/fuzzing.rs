@@ -7,7 +7,8 @@ use crate::{Keys, Redactor, with_resource};
 static REDACTOR: LazyLock<Redactor> = LazyLock::new(|| {
     let text =
         "limits: {redact_key_file: k, defaults: {redact: [{attribute: 'a*', with: hash}, {attribute: b, with: drop},
-        {pattern: 'c+d', with: hash}, {named: card-numbers}, {named: url-credentials}, {named: header-credentials}]}}";
+        {pattern: 'c+d', with: hash}, {named: card-numbers}, {named: url-credentials}, {named: header-credentials},
+        {named: attribute-credentials}, {named: command-credentials}, {named: known-tokens}]}}";
     let rules = settings::parse(text)
         .expect("the rules are valid")
         .limits

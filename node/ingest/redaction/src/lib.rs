@@ -28,10 +28,10 @@ mod warnings;
 mod tests;
 
 use regex::bytes::{RegexSet, RegexSetBuilder};
-use settings::redaction::NamedRule;
 use settings::{NodeSettings, Problem, RedactRule};
 
 pub use self::hash::Keys;
+use self::named::RuleSet;
 pub use self::refusals::{ineffective, ineffective_hide, refusals};
 pub use self::request::{EditError, Hit, with_resource};
 use self::rule::{Action, Rule};
@@ -46,9 +46,9 @@ pub struct Redactor {
     patterns: RegexSet,
     /// No pattern matches a shorter text.
     text_bytes_min: usize,
-    /// Whether all patterns are those of credentials, so that [`named::screen`] rules out texts.
-    screens_texts: bool,
-    /// Whether all rules are, so that it rules out whole attributes.
+    /// The built-in rules among them.
+    named: RuleSet,
+    /// Whether all rules are built-in ones for credentials, so that [`named::screen`] rules out whole attributes.
     screens_attributes: bool,
     keys: Keys,
 }
@@ -62,16 +62,10 @@ impl Redactor {
         let mut set = RegexSetBuilder::new(patterns().map(|pattern| pattern.regex.as_str()));
         // Each pattern is within the limit by itself.
         let set = set.dot_matches_new_line(true).size_limit(usize::MAX);
-        let is_credentials = |rule: &RedactRule| {
-            matches!(
-                rule.named,
-                Some(NamedRule::HeaderCredentials | NamedRule::UrlCredentials)
-            )
-        };
-        let mut with_patterns = written.iter().zip(&rules).filter(|(_, rule)| !rule.patterns.is_empty());
+        let is_credentials = |rule: &Rule| rule.named.overlaps(RuleSet::IN_TEXTS.with(RuleSet::BY_KEY));
         Ok(Self {
-            screens_texts: with_patterns.all(|(written, _)| is_credentials(written)),
-            screens_attributes: written.iter().all(is_credentials),
+            named: rules.iter().fold(RuleSet::default(), |all, rule| all.with(rule.named)),
+            screens_attributes: rules.iter().all(is_credentials),
             patterns: set.build().map_err(|error| error.to_string())?,
             text_bytes_min: patterns().map(|pattern| pattern.bytes_min).min().unwrap_or(usize::MAX),
             rules,

@@ -5,9 +5,8 @@
 
 use query::view::{SERVICE_KEY, WrittenKey};
 use settings::listen::SINGLE_TENANT;
+use settings::redaction::{DEFAULT_RULES, NamedRule};
 use settings::{NodeSettings, Problem, RedactRule};
-
-const NAMED: [&str; 3] = ["header-credentials", "url-credentials", "card-numbers"];
 
 /// The rules, tenants' entries and keys of `hide` in valid settings that cannot apply.
 pub fn refusals(settings: &NodeSettings) -> Vec<Problem> {
@@ -49,12 +48,12 @@ pub fn refusals(settings: &NodeSettings) -> Vec<Problem> {
 pub fn ineffective(rule: &RedactRule) -> Option<(&'static str, String)> {
     let of_key = |key: &str| match key {
         _ if key.trim().is_empty() => Some("is blank"),
-        _ if is_among(key, &NAMED) => Some("is read as a key: a built-in rule belongs in the field named"),
+        _ if is_named_rule(key) => Some("is read as a key: a built-in rule belongs in the field named"),
         _ => WrittenKey::refusal(key),
     };
     let is_name = |pattern: &&str| {
         let intrinsic = pattern.trim().strip_prefix("llm:").unwrap_or_default();
-        is_among(pattern, &NAMED) || (!intrinsic.is_empty() && intrinsic.bytes().all(|byte| byte.is_ascii_alphabetic()))
+        is_named_rule(pattern) || (!intrinsic.is_empty() && intrinsic.bytes().all(|byte| byte.is_ascii_alphabetic()))
     };
     if let Some(message) = rule.attribute.as_deref().and_then(of_key) {
         return Some(("attribute", message.to_owned()));
@@ -72,10 +71,15 @@ pub fn ineffective_hide(key: &str) -> Option<String> {
         .any(|scope| is_among(key, &[&format!("{scope}{SERVICE_KEY}")]));
     let reason = match key {
         _ if is_service => "cannot be hidden",
-        _ if is_among(key, &NAMED) => "is read as a key: only redact has named rules",
+        _ if is_named_rule(key) => "is read as a key: only redact has named rules",
         _ => WrittenKey::refusal(key)?,
     };
     Some(format!("{key:?} {reason}"))
+}
+
+fn is_named_rule(text: &str) -> bool {
+    let mut rules = DEFAULT_RULES.into_iter().chain([NamedRule::CardNumbers]);
+    rules.any(|rule| is_among(text, &[rule.name()]))
 }
 
 pub(crate) fn is_among(text: &str, words: &[&str]) -> bool {

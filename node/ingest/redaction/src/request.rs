@@ -16,8 +16,9 @@ use model::value::field;
 
 use crate::Redactor;
 use crate::hash::hash;
-use crate::named::screen;
-use crate::rule::{Action, redact_text};
+use crate::named::attributes::{self, SecretKey};
+use crate::named::{self, RuleSet, Secret, Target, screen};
+use crate::rule::{Action, redact_found};
 
 /// Maximum bytes of the joined keys of all values inside maps, for each byte of a request. Rules are matched against
 /// these, so a long key above many members would cost their product.
@@ -96,8 +97,14 @@ struct RequestEditor<'a, 'r> {
     kept_texts: Memo<'a, ()>,
     /// The rule for each key outside a map.
     rules_by_key: Memo<'a, Option<usize>>,
+    /// The keys outside a map that denote no secret.
+    ordinary_keys: Memo<'a, ()>,
     /// Whether the fate of the current attribute depends on its scope, which the memos do not know.
     depends_on_scope: bool,
+    /// The secrets in the items of the current array that have not been visited yet, the last one first.
+    arguments: Vec<(&'a [u8], Secret)>,
+    /// The length of the current attribute's path, if it is a header whose secret stays because `header-credentials` is off.
+    kept_header_bytes: Option<usize>,
     joined_key_bytes_left: usize,
     hashed_members_left: usize,
     /// The first limit that was exceeded. The walk takes an error inside a value for a flaw of that value alone.
@@ -118,7 +125,10 @@ impl Redactor {
             kept_pairs: Memo::new(request, 4_096),
             kept_texts: Memo::new(request, 1_024),
             rules_by_key: Memo::new(request, 1_024),
+            ordinary_keys: Memo::new(request, 256),
             depends_on_scope: false,
+            arguments: Vec::new(),
+            kept_header_bytes: None,
             joined_key_bytes_left: request.len().saturating_mul(JOINED_KEYS_RATIO_MAX),
             hashed_members_left: HASHED_MEMBERS_MAX,
             exceeded: None,
@@ -154,13 +164,47 @@ impl Redactor {
     }
 }
 
-impl RequestEditor<'_, '_> {
-    fn redact(&mut self, place: &Place, text: &[u8]) -> Option<Vec<u8>> {
-        let (redactor, mut rules) = (self.redactor, Vec::new());
-        if !redactor.may_match(text) {
+impl<'a> RequestEditor<'a, '_> {
+    /// The position of the built-in rule that takes the whole attribute because of its name.
+    fn rule_by_name(&mut self, place: &Place, key: &'a [u8], value: &[u8]) -> Option<usize> {
+        self.kept_header_bytes = None;
+        if place.top_key().is_some() && self.ordinary_keys.get(key).is_some() {
             return None;
         }
-        let redacted = redact_text(&redactor.rules, redactor.keys.current(), text, |rule| rules.push(rule))?;
+        let secret = SecretKey::of(place.path(), key);
+        if place.top_key().is_some() && secret.is_none() {
+            self.ordinary_keys.insert(key, ());
+        }
+        let secret = secret.filter(|secret| secret.has_secret(value));
+        let covering = secret.map(SecretKey::rules).unwrap_or_default();
+        let rule = self
+            .redactor
+            .rules
+            .iter()
+            .position(|rule| rule.named.overlaps(covering));
+        self.kept_header_bytes = (covering == RuleSet::HEADER && rule.is_none()).then_some(place.path().len());
+        rule
+    }
+
+    /// The credentials in a text of the request, including those that only its place reveals.
+    fn credentials(&mut self, place: &Place, text: &'a [u8]) -> Vec<Secret> {
+        let argument = self.arguments.pop_if(|(item, _)| std::ptr::eq(*item, text));
+        let is_kept = self.kept_header_bytes == Some(place.path().len());
+        if is_kept || !self.redactor.named.overlaps(RuleSet::IN_TEXTS) {
+            return Vec::new();
+        }
+        let mut known = attributes::in_statement(place.path(), text);
+        known.extend(argument.map(|(_, secret)| secret));
+        named::find(Target::Credentials, text, known)
+    }
+
+    fn redact(&mut self, place: &Place, text: &[u8], credentials: Vec<Secret>) -> Option<Vec<u8>> {
+        let (redactor, mut rules) = (self.redactor, Vec::new());
+        if credentials.is_empty() && !redactor.may_match(text) {
+            return None;
+        }
+        let on_hit = |rule| rules.push(rule);
+        let redacted = redact_found(&redactor.rules, redactor.keys.current(), text, credentials, on_hit)?;
         let result = Some(redacted.as_slice());
         rules
             .into_iter()
@@ -198,7 +242,13 @@ impl<'a> Editor<'a> for RequestEditor<'a, '_> {
             }
             rule
         });
-        let Some(rule) = rule else { return Ok(Edit::Keep) };
+        let by_name = self.rule_by_name(place, key, value);
+        let Some(rule) = rule.into_iter().chain(by_name).min() else {
+            let mut arguments = attributes::in_arguments(place.path(), value);
+            arguments.reverse();
+            self.arguments.append(&mut arguments);
+            return Ok(Edit::Keep);
+        };
         let edit = match &rules[rule].action {
             Action::Drop => Edit::Remove,
             Action::Replace(with) => Edit::Replace(string_value(with.as_bytes())),
@@ -229,14 +279,15 @@ impl<'a> Editor<'a> for RequestEditor<'a, '_> {
     }
 
     fn text(&mut self, place: &Place, text: &'a [u8]) -> Option<Vec<u8>> {
-        if self.redactor.screens_texts && !screen::may_hold_credential(text) {
-            return None;
+        let credentials = self.credentials(place, text);
+        if !credentials.is_empty() {
+            return self.redact(place, text, credentials);
         }
         let repeats = place.path().is_empty() || place.path().len() == text.len();
         if text.len() < self.redactor.text_bytes_min || repeats && self.kept_texts.get(text).is_some() {
             return None;
         }
-        let redacted = self.redact(place, text);
+        let redacted = self.redact(place, text, Vec::new());
         if repeats && redacted.is_none() {
             self.kept_texts.insert(text, ());
         }
@@ -245,8 +296,8 @@ impl<'a> Editor<'a> for RequestEditor<'a, '_> {
 
     fn integer(&mut self, place: &Place, integer: i64) -> Option<Vec<u8>> {
         let digits = integer.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1 + usize::from(integer < 0);
-        (!self.redactor.screens_texts && digits >= self.redactor.text_bytes_min)
-            .then(|| self.redact(place, integer.to_string().as_bytes()))?
+        (digits >= self.redactor.text_bytes_min)
+            .then(|| self.redact(place, integer.to_string().as_bytes(), Vec::new()))?
     }
 
     fn was_kept(&mut self, pair: &'a [u8]) -> bool {
@@ -271,7 +322,7 @@ fn member_count(value: &[u8], depth: usize) -> usize {
 }
 
 /// The contents of each length-delimited field with this number.
-fn contents(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn contents(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
     let mut fields = Fields::new(message);
     let entries = std::iter::from_fn(move || fields.next_field().ok()?);
     entries

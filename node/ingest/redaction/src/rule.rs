@@ -5,10 +5,11 @@ use model::key_pattern::KeyPattern;
 use query::view::WrittenKey;
 use regex::bytes::{Regex, RegexBuilder};
 use settings::RedactRule;
-use settings::redaction::{HASH, NamedRule};
+use settings::redaction::HASH;
 
 use crate::hash::{HASH_BYTES, begins_with_hash, hash};
-use crate::named::{self, Secret};
+use crate::named::attributes::SecretKey;
+use crate::named::{self, RuleSet, Secret, Target};
 
 /// The memory of one compiled pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
@@ -27,6 +28,8 @@ pub(crate) struct Rule {
     pub(crate) keys: Vec<KeyPattern>,
     /// The pattern as it is written, and as it was before YAML changed it.
     pub(crate) patterns: Vec<Pattern>,
+    /// The built-in rule that this is, if any.
+    pub(crate) named: RuleSet,
     pub(crate) action: Action,
     /// Whether spans are refused without the key. Not so for the spelling `with: Hash`.
     pub(crate) needs_key: bool,
@@ -39,8 +42,8 @@ pub(crate) struct Pattern {
     pub(crate) bytes_min: usize,
     /// The groups whose names begin with `secret`.
     secrets: Vec<usize>,
-    /// The built-in rule for which `regex` is only the prefilter.
-    named: Option<NamedRule>,
+    /// Whether `regex` is only the prefilter of the search for card numbers.
+    is_for_cards: bool,
 }
 
 impl Rule {
@@ -49,14 +52,12 @@ impl Rule {
     /// Errors: the problem of the pattern, which is not quoted, because it may spell a secret.
     pub(crate) fn new(at: usize, written: &RedactRule) -> Result<Self, String> {
         let (label, keys, pattern) = match (written.named, &written.attribute) {
-            (Some(named), _) => {
-                let (label, keys) = named::definition(named);
-                (label.to_owned(), keys, None)
-            }
+            (Some(named), _) => (named.name().to_owned(), Vec::new(), None),
             (None, Some(key)) => (key.clone(), vec![key.clone()], None),
             (None, None) => (format!("pattern-{at}"), Vec::new(), written.pattern.clone()),
         };
-        let mut patterns = Vec::from_iter(written.named.map(Pattern::named));
+        let named = written.named.map(RuleSet::of).unwrap_or_default();
+        let mut patterns = Vec::from_iter((named == RuleSet::CARD).then(Pattern::for_cards));
         if let Some(pattern) = pattern {
             patterns.push(Pattern::new(&pattern)?);
             let meant =
@@ -67,6 +68,7 @@ impl Rule {
             label: written.name.clone().unwrap_or(label),
             keys: keys.iter().flat_map(|key| WrittenKey::new(key).patterns).collect(),
             patterns,
+            named,
             needs_key: written.with == HASH,
             action: match written.with.as_str() {
                 _ if written.drops() => Action::Drop,
@@ -75,16 +77,25 @@ impl Rule {
             },
         })
     }
+
+    /// Whether the rule may redact a part of a text.
+    pub(crate) fn reads_texts(&self) -> bool {
+        !self.patterns.is_empty() || self.named.overlaps(RuleSet::IN_TEXTS)
+    }
+
+    /// Whether the rule is a built-in one that may take the whole value of the attribute `key`.
+    pub(crate) fn takes_by_name(&self, key: &[u8]) -> bool {
+        SecretKey::of(key, key).is_some_and(|key| key.rules().overlaps(self.named))
+    }
 }
 
 impl Pattern {
-    fn named(rule: NamedRule) -> Self {
-        let (regex, bytes_min) = named::prefilter(rule);
+    fn for_cards() -> Self {
         Self {
-            regex: regex.clone(),
-            bytes_min,
+            regex: named::card_prefilter().clone(),
+            bytes_min: named::CARD_BYTES_MIN,
             secrets: Vec::new(),
-            named: Some(rule),
+            is_for_cards: true,
         }
     }
 
@@ -107,14 +118,14 @@ impl Pattern {
             secrets: secrets.collect(),
             regex,
             bytes_min,
-            named: None,
+            is_for_cards: false,
         })
     }
 
     /// The secrets in a text, ascending.
     fn find(&self, text: &[u8], mut each: impl FnMut(Secret)) {
-        if let Some(rule) = self.named {
-            return named::find(rule, text).into_iter().for_each(each);
+        if self.is_for_cards {
+            return named::find(Target::Cards, text, Vec::new()).into_iter().for_each(each);
         }
         let mut from = 0;
         while let Some(found) = self.regex.find_at(text, from) {
@@ -138,12 +149,26 @@ pub(crate) fn redact_text<'r>(
     rules: impl IntoIterator<Item = &'r Rule>,
     key: Option<&hmac::Key>,
     text: &[u8],
+    on_hit: impl FnMut(usize),
+) -> Option<Vec<u8>> {
+    let credentials = named::find(Target::Credentials, text, Vec::new());
+    redact_found(rules, key, text, credentials, on_hit)
+}
+
+/// [`redact_text`] for a text whose `credentials` are known. The first rule that covers one redacts it.
+pub(crate) fn redact_found<'r>(
+    rules: impl IntoIterator<Item = &'r Rule>,
+    key: Option<&hmac::Key>,
+    text: &[u8],
+    mut credentials: Vec<Secret>,
     mut on_hit: impl FnMut(usize),
 ) -> Option<Vec<u8>> {
     // A hash counts as a match of no rule, which is kept.
     let hashes = (0..text.len()).filter(|at| text[*at] == b'h' && begins_with_hash(&text[*at..]));
     let mut matches = Vec::from_iter(hashes.map(|at| (Secret::from(at..at + HASH_BYTES), None)));
     for (at, rule) in rules.into_iter().enumerate() {
+        let covered = credentials.extract_if(.., |secret| secret.rules.overlaps(rule.named));
+        matches.extend(covered.map(|found| (found, Some((at, &rule.action)))));
         for pattern in rule.patterns.iter().filter(|pattern| pattern.bytes_min <= text.len()) {
             pattern.find(text, |found| matches.push((found, Some((at, &rule.action)))));
         }

@@ -19,6 +19,7 @@ use settings::RedactRule;
 
 use crate::Redactor;
 use crate::hash::{begins_with_hash, hash};
+use crate::named::RuleSet;
 use crate::rule::{Action, Rule, redact_text};
 
 const LITERAL_BYTES_MAX: usize = 4_096;
@@ -204,7 +205,7 @@ impl<'r> Rewriter<'r> {
                     " under a key that limits.redact_key_file lacks: add that key, or erase all values with != nil",
                 );
             }
-            let is_in_part = self.purpose == Purpose::View && redactor.hashing().any(|rule| !rule.patterns.is_empty());
+            let is_in_part = self.purpose == Purpose::View && redactor.hashing().any(Rule::reads_texts);
             (!is_decided && (is_whole || is_in_part)).then_some(", which only = and != can test: name the whole value")
         })
     }
@@ -241,12 +242,15 @@ impl Redactor {
         Some(match &field.name {
             Name::Attribute(_, key) | Name::Root(_, key) | Name::Request(key) => {
                 patterns.any(|pattern| pattern.matches(key.as_bytes()) || pattern.matches_in_llm_event(key.as_bytes()))
+                    || self.hashing().any(|rule| rule.takes_by_name(key.as_bytes()))
             }
             Name::Intrinsic(which, _) if which.is_llm() && !which.ty().is_numeric() => {
                 patterns.any(|pattern| which.attribute_keys().iter().any(|key| pattern.matches(key.as_bytes())))
             }
             Name::Intrinsic(Intrinsic::RootService, _) => patterns.any(|pattern| pattern.matches(b"service.name")),
-            Name::Any(_) => patterns.next().is_some(),
+            Name::Any(_) => {
+                patterns.next().is_some() || self.hashing().any(|rule| rule.named.overlaps(RuleSet::BY_KEY))
+            }
             Name::Intrinsic(
                 Intrinsic::Name
                 | Intrinsic::RootName

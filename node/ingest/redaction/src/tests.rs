@@ -20,11 +20,11 @@ pub(crate) fn redactor(rules: &str) -> Redactor {
     redactor_with(rules, Keys::parse(KEY).unwrap())
 }
 
-fn text(text: &str) -> Value {
+pub(crate) fn text(text: &str) -> Value {
     Value::String(text.to_owned())
 }
 
-fn map(pairs: &[(&str, Value)]) -> Value {
+pub(crate) fn map(pairs: &[(&str, Value)]) -> Value {
     Value::KvList(
         pairs
             .iter()
@@ -42,7 +42,7 @@ fn message(fields: &[(u32, &[u8])]) -> Vec<u8> {
 }
 
 /// A request with `name` in every text field and these attributes in every scope.
-fn request(name: &str, attributes: &[(&str, Value)]) -> Vec<u8> {
+pub(crate) fn request(name: &str, attributes: &[(&str, Value)]) -> Vec<u8> {
     let name = name.as_bytes();
     let with = |texts: &[u32], number| {
         let mut out = message(&Vec::from_iter(texts.iter().map(|text| (*text, name))));
@@ -157,6 +157,7 @@ fn named_rules_find_credentials_and_card_numbers_and_nothing_else() {
             "http.request.header.authorization",
             "http.response.header.set-cookie",
             "rpc.grpc.request.metadata.x_api_key",
+            "rpc.response.trailer.x-auth-token",
         ];
         let mut attributes = Vec::from(keys.map(|key| (key, text(value))));
         attributes.push(("http.request.header.accept", text("a")));

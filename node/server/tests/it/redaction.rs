@@ -126,6 +126,33 @@ async fn credentials_are_redacted_by_default_and_a_copy_of_an_older_span_stays_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_default_rule_counts_its_own_secrets_and_is_switched_off_by_its_name() {
+    let folder = tempfile::tempdir().unwrap();
+    let secrets = [
+        ("header-credentials", "rpc.response.trailer.x-auth-token", "opensesame"),
+        ("url-credentials", "url.query", "pin=4711&door=3"),
+        ("attribute-credentials", "db.password", "letmein"),
+        ("command-credentials", "db.query.text", "AUTH app hunter2"),
+        ("known-tokens", "url.path", "/services/T0AB/B0CD/Xq7LmN02ab"),
+    ];
+    let attributes = json!({"attributes": secrets.map(|(_, key, value)| attribute(key, value))});
+    for (disabled, ..) in secrets {
+        let settings = format!("limits: {{defaults: {{redact_disabled: [{disabled}]}}}}");
+        let node = start_with(&folder.path().join(disabled), &settings).await;
+        let span = merged(root(1, 2, now_unix_nanos() - 5_000_000_000), &attributes);
+        send(post(node.otlp_http, "/v1/traces", &traces("shop", &[span]))).await;
+        let stored = send(get(node.http, "/api/traces/1")).await.to_string();
+        let metrics = send(get(node.http, "/metrics")).await;
+        for (rule, _, value) in secrets {
+            let counted = format!(r#"vivace_redactions_total{{rule="{rule}",tenant="single-tenant"}} 1"#);
+            assert_eq!(stored.contains(value), rule == disabled, "{rule} in {stored}");
+            assert_eq!(metrics.as_str().unwrap().contains(&counted), rule != disabled, "{rule}");
+        }
+        node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn malformed_input_gets_the_answers_of_ingest() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), "").await;

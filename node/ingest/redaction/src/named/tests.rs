@@ -1,4 +1,4 @@
-//! Measures the named rules against `testdata/named.txt` and generated numbers. `--nocapture` prints the manual's rates.
+//! Measures the named rules against `testdata/named.txt` and generated numbers. `--nocapture` prints the rates.
 
 use std::sync::LazyLock;
 
@@ -6,13 +6,14 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
+use settings::redaction::{DEFAULT_RULES, NamedRule};
 
 use crate::Redactor;
 use crate::tests::redactor;
 
-fn all_rules(with: &str) -> Redactor {
-    let rules = ["header-credentials", "url-credentials", "card-numbers"]
-        .map(|name| format!("{{named: {name}, with: '{with}'}}"));
+pub(super) fn all_rules(with: &str) -> Redactor {
+    let names = DEFAULT_RULES.into_iter().chain([NamedRule::CardNumbers]);
+    let rules = Vec::from_iter(names.map(|rule| format!("{{named: {}, with: '{with}'}}", rule.name())));
     redactor(&rules.join(","))
 }
 
@@ -39,7 +40,7 @@ fn in_url(text: &str) -> String {
     format!("/a?next={}&z=kept", String::from_iter(text.bytes().map(escape)))
 }
 
-fn encodings(text: &str) -> [String; 8] {
+pub(super) fn encodings(text: &str) -> [String; 8] {
     let (json, url) = (in_json(text), in_url(text));
     [
         text.to_owned(),
@@ -60,7 +61,7 @@ fn labelled_texts_lose_their_secrets_and_nothing_else_in_every_encoding() {
         let mut lines = section.lines();
         let (rule, mut counts) = (lines.next().unwrap(), [(0, 0); 2]);
         for line in lines {
-            let text = line.trim_start_matches("! ").replace('¶', "\n");
+            let text = line.trim_start_matches("! ").replace('¶', "\n").replace('¦', "");
             let pieces = text.split(['«', '»']).enumerate();
             let expected = String::from_iter(pieces.map(|(at, piece)| if at % 2 == 0 { piece } else { "X" }));
             let plain = encodings(&text.replace(['«', '»'], ""));
@@ -143,6 +144,14 @@ fn a_number_in_json_becomes_a_string() {
 }
 
 #[test]
+fn a_key_that_ends_in_a_space_loses_only_its_number() {
+    assert_eq!(
+        all_rules("X").text(r#"{"password ":4711,"a":1}"#),
+        r#"{"password ":"X","a":1}"#
+    );
+}
+
+#[test]
 fn a_replacement_in_a_key_is_escaped() {
     assert_eq!(
         all_rules(r#""X"#).text(r#"{"4111111111111111": 1, "card-4111111111111111" : 2}"#),
@@ -150,7 +159,7 @@ fn a_replacement_in_a_key_is_escaped() {
     );
 }
 
-const PIECES: &str = r#"(token|password|cookie|authorization|x-api-key|Bearer |4111111111111111|a1b2c3d4|://|%22|%3D|%C3|\\u00|[=:]|[=:"'\\?&;,@{}\[\] \n+%é😀]){0,12}"#;
+const PIECES: &str = r#"(token|password|--password|AUTH|PASSWORD |mysql|-p|identified by |<pin>|</pin>|sk-a1B2c3D4e5F6g7H8i9J0|cookie|authorization|x-api-key|Bearer |4111111111111111|a1b2c3d4|://|%22|%3D|%C3|\\u00|[=:]|[=:"'\\?&;,@{}\[\] \n+%é😀]){0,12}"#;
 
 fn any_json() -> impl Strategy<Value = Value> {
     let numbers = prop::sample::select(vec![
@@ -160,7 +169,10 @@ fn any_json() -> impl Strategy<Value = Value> {
         Value::Null,
     ]);
     prop_oneof![PIECES.prop_map(Value::from), numbers].prop_recursive(4, 16, 3, |inner| {
-        let key = prop_oneof![PIECES, "password|cookie|authorization|token"];
+        let key = prop_oneof![
+            PIECES,
+            "password|cookie|authorization|token|--token|AUTH|name|value|sk-a1B2c3D4e5F6g7H8i9J0"
+        ];
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),
             prop::collection::vec((key, inner.clone()), 0..3).prop_map(Value::from_iter),
