@@ -273,6 +273,16 @@ impl AccessSettings {
 }
 
 impl Grant {
+    pub(crate) fn proof_count(&self) -> usize {
+        let proofs = [
+            !self.token_sha256.is_empty(),
+            self.jwt.is_some(),
+            self.certificate.is_some(),
+            self.anonymous,
+        ];
+        proofs.into_iter().filter(|is_set| *is_set).count()
+    }
+
     /// Whether this claim of a JWT decides who has the grant, or what the grant allows.
     pub fn uses_claim(&self, name: &str) -> bool {
         let reference = format!("{CLAIM_PREFIX}{name}");
@@ -287,14 +297,12 @@ impl Grant {
         if !is_name(&self.name) {
             problems.add("name", NAME_PROBLEM);
         }
-        let proofs = [
-            !self.token_sha256.is_empty(),
-            self.jwt.is_some(),
-            self.certificate.is_some(),
-            self.anonymous,
-        ];
-        if proofs.into_iter().filter(|is_set| *is_set).count() != 1 {
-            problems.add("", "needs one proof: token_sha256, jwt, certificate or anonymous: true");
+        // A grant without a proof is valid. Otherwise, removing its last digest would leave the former settings and the token in force.
+        if self.proof_count() > 1 {
+            problems.add(
+                "",
+                "must have only one proof: token_sha256, jwt, certificate or anonymous: true",
+            );
         }
         if self.token_sha256.len() > DIGESTS_MAX {
             problems.add("token_sha256", format!("must be at most {DIGESTS_MAX} digests"));
@@ -452,7 +460,7 @@ mod tests {
                 &[][..],
             ),
             (false, "name: a, anonymous: true, roles: [read, admin]".to_owned(), &[]),
-            (false, "name: a, roles: [write]".to_owned(), &["access.grants.0"]),
+            (false, "name: a, token_sha256: [], roles: [write]".to_owned(), &[]),
             (
                 false,
                 format!("name: a, token_sha256: [{ONE}], anonymous: true, roles: [write]"),

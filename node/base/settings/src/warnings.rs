@@ -52,6 +52,14 @@ impl NodeSettings {
                 }
             }
         }
+        for (index, grant) in self.access.iter().flat_map(|access| &access.grants).enumerate() {
+            if grant.proof_count() == 0 {
+                warn(
+                    format!("access.grants.{index}"),
+                    "applies to no client, because it has no token_sha256, jwt, certificate or anonymous: true",
+                );
+            }
+        }
         for field in self.span_metrics.without_effect() {
             warn(
                 field,
