@@ -99,6 +99,12 @@ impl Access {
         Ok(tenant)
     }
 
+    /// The tenant that a sender names, unless credentials are required. It lets a refusal before authorization appear on that
+    /// tenant's page.
+    pub fn unverified_tenant(&self, tenancy: &Tenancy, headers: &HeaderMap) -> Option<TenantId> {
+        tenancy.of_write(headers).ok().filter(|_| !self.is_required())
+    }
+
     /// Whether every request that needs one of `roles` is refused unless it has a credential.
     pub fn needs_credential(&self, roles: &[Role]) -> bool {
         self.policy.load().as_ref().is_some_and(|policy| {

@@ -124,13 +124,9 @@ impl Receiver {
         self.in_flight.held()
     }
 
-    /// The tenant that a request names, unless credentials are required. Lets a refusal before authorization appear on
-    /// that tenant's page.
+    /// See [`Access::unverified_tenant`].
     pub(crate) fn unverified_tenant(&self, headers: &HeaderMap) -> Option<TenantId> {
-        if self.access.is_required() {
-            return None;
-        }
-        self.tenancy.of_write(headers).ok()
+        self.access.unverified_tenant(&self.tenancy, headers)
     }
 
     /// Authorizes a write and returns its sender.

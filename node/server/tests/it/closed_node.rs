@@ -45,7 +45,7 @@ query: {{jaeger: {{address: 0, grpc: 0}}}}"
 async fn a_sender_with_a_foreign_name_is_listed_in_its_own_tenants_status() {
     let folder = tempfile::tempdir().unwrap();
     let settings = "listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0'}
-receivers: {zipkin: {address: 0}, jaeger: {grpc: 0, http: 0}, xray: {tcp: 0}}
+receivers: {zipkin: {address: 0}, jaeger: {grpc: 0, http: 0}, xray: {tcp: 0, tenant: shop}}
 tenancy: {multitenancy_enabled: true}";
     let node = start_with(folder.path(), settings).await;
     let client = reqwest::Client::new();
@@ -54,12 +54,13 @@ tenancy: {multitenancy_enabled: true}";
         let page = request.header("x-scope-orgid", tenant).send().await.unwrap();
         serde_json::from_str::<serde_json::Value>(&page.text().await.unwrap()).unwrap()["refused"].take()
     };
-    let receivers = node.addresses.values().filter(|address| **address != node.http);
+    let receivers = node.addresses.iter().filter(|(_, address)| **address != node.http);
     let mut count = 0;
-    for address in receivers {
-        let request = client
-            .post(format!("http://{address}/"))
-            .header("x-scope-orgid", "shop");
+    for (port, address) in receivers {
+        let mut request = client.post(format!("http://{address}/"));
+        if !port.starts_with("xray") {
+            request = request.header("x-scope-orgid", "shop");
+        }
         let response = request
             .header("host", "host.docker.internal:4318")
             .send()

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use http::Method;
+use model::TenantId;
 use settings::Role;
 use settings::listen::is_loopback;
+use settings::receivers::Port;
 
 use context::NodeContext;
 use net::Listener;
@@ -29,25 +31,34 @@ pub fn gated(listener: Listener, context: &NodeContext, name: &'static str, role
         requests: requests.clone(),
         allowed_hosts: context.settings.listen.allowed_hosts.as_slice().into(),
         serves_any_name: Arc::new(move || is_exposed || access.needs_credential(roles)),
-        on_refusal: recorder_of_refusals(context, roles),
+        on_refusal: recorder_of_refusals(context, name, roles),
     })
 }
 
 /// Lists a refused sender in its tenant's `/api/status/ingest`.
-fn recorder_of_refusals(context: &NodeContext, roles: &'static [Role]) -> RefusalObserver {
+fn recorder_of_refusals(context: &NodeContext, port: &str, roles: &'static [Role]) -> RefusalObserver {
     let access = Arc::clone(&context.access);
     let tenancy = Arc::clone(&context.tenancy);
     let metrics = Arc::clone(&context.metrics);
     let clock = Arc::clone(&context.clock);
+    // X-Ray's SDKs cannot name a tenant.
+    let xray = context
+        .settings
+        .receivers
+        .xray
+        .as_ref()
+        .filter(|_| port == Port::XrayTcp.name());
+    let port_tenant = xray.and_then(|xray| TenantId::new(xray.tenant.as_ref()?).ok());
     Arc::new(move |method, headers, error| {
         // Zipkin's port serves queries too, and they all use GET.
         if !roles.contains(&Role::Write) || method == Method::GET {
             return;
         }
         metrics.count_refused(error.kind);
-        // No credential has been checked yet, so the header counts only if any sender may name any tenant.
-        let is_header_trusted = !tenancy.is_multitenant() || !access.needs_credential(SENDING);
-        if is_header_trusted && let Ok(tenant) = tenancy.of_write(headers) {
+        if let Some(tenant) = access
+            .unverified_tenant(&tenancy, headers)
+            .or_else(|| port_tenant.clone())
+        {
             metrics
                 .ingest_stats
                 .refuse(&tenant, error, clock.unix_nanos() / 1_000_000);

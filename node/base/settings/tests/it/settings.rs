@@ -32,7 +32,7 @@ fn every_number_and_boolean_may_be_in_quotes() {
         }
     }
     let with_optional_sections =
-        "{tenancy: {multitenancy_enabled: true}, receivers: {zipkin: {address: 9411}, xray: {rate: 0.5}},
+        "{tenancy: {multitenancy_enabled: true}, receivers: {zipkin: {address: 9411}, xray: {udp: 2000, tenant: shop, rate: 0.5}},
         limits: {tenants: {shop: {thin_after: 1d, keep_percent: 2.5, links_max: 7}}},
         access: {grants: [{name: all, anonymous: true, tenants: [shop], roles: [read]}]}}";
     for text in [EXAMPLE, with_optional_sections] {
