@@ -13,21 +13,32 @@ const _: () = assert!(HEAVIEST.checked_mul(u32::MAX as u64).is_some());
 /// Hex digits of a rejection threshold; a shorter one omits trailing zeros.
 const THRESHOLD_DIGITS: usize = 14;
 
-/// The weight that a `tracestate` gives; `None` if it has no valid threshold.
+/// The weight that a `tracestate` gives. `None` if it has no valid threshold, or if its explicit randomness (`rv`) lies below
+/// the threshold: that sampler would have dropped the span, so the threshold was copied from another trace or is made up.
 pub fn of_trace_state(trace_state: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(trace_state).ok()?;
     let ot_value = text.split(',').find_map(|member| member.trim().strip_prefix("ot="))?;
-    let threshold = ot_value.split(';').find_map(|pair| pair.strip_prefix("th:"))?;
-    let is_hex = threshold.bytes().all(|digit| digit.is_ascii_hexdigit());
-    if threshold.is_empty() || threshold.len() > THRESHOLD_DIGITS || !is_hex {
+    let field = |name: &str| ot_value.split(';').find_map(|pair| pair.strip_prefix(name));
+    let rejected = fraction(field("th:")?)?;
+    // Samplers ignore a randomness that lacks some digits.
+    let randomness = field("rv:").filter(|digits| digits.len() == THRESHOLD_DIGITS);
+    if randomness
+        .and_then(fraction)
+        .is_some_and(|randomness| randomness < rejected)
+    {
         return None;
     }
-    let digits = u64::from_str_radix(threshold, 16).ok()?;
-    let rejected = digits << (4 * (THRESHOLD_DIGITS - threshold.len()));
     let all = 1u64 << (4 * THRESHOLD_DIGITS);
     let kept = u128::from(all - rejected);
     let parts = (u128::from(ONE) * u128::from(all) + kept / 2) / kept;
     Some(u64::try_from(parts).unwrap_or(HEAVIEST).min(HEAVIEST))
+}
+
+/// The 56-bit number whose leading hexadecimal digits these are.
+fn fraction(digits: &str) -> Option<u64> {
+    let is_valid = digits.len() <= THRESHOLD_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let number = u64::from_str_radix(digits, 16).ok().filter(|_| is_valid)?;
+    Some(number << (4 * (THRESHOLD_DIGITS - digits.len())))
 }
 
 /// The weight of a span that was kept with this probability; `None` unless it is a valid probability.
@@ -51,6 +62,13 @@ mod tests {
         for (text, expected) in [
             ("ot=th:8", Some(2.0)),
             ("ot=th:c;rv:d29d6a7215ced0", Some(4.0)),
+            ("ot=th:c;rv:c0000000000000", Some(4.0)),
+            ("ot=th:c;rv:bfffffffffffff", None),
+            ("ot=rv:1234567890ABCD;th:fffff", None),
+            ("ot=th:0;rv:00000000000000", Some(1.0)),
+            ("ot=th:c;rv:123", Some(4.0)),
+            ("ot=th:c;rv:1234567890abcx", Some(4.0)),
+            ("ot=th:c,other=rv:00000000000000", Some(4.0)),
             ("vendor=x, ot=rv:1;th:0,other=y", Some(1.0)),
             ("ot=th:fd70a3d70a3d71", Some(100.0)),
             ("ot=th:ffffffffffffff", Some(262_144.0)),
