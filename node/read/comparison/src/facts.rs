@@ -40,7 +40,7 @@ pub struct Request {
     pub operation: u32,
     /// Each stratum is sampled separately; the scan defines the strata.
     pub stratum: u8,
-    /// The requests that it stands for after its sender's sampling ([`model::weight`]). Always 1 in a selection.
+    /// The requests that it stands for after its sender's sampling ([`model::weight`]).
     pub sampling_weight: f32,
     /// Range of [`Requests::values`].
     pub values: Range<usize>,

@@ -59,9 +59,7 @@ impl Extraction<'_> {
         let errors = self.read_errors()?;
         self.drop_unsampled();
         let inputs = &self.inputs(grain, &errors)?;
-        if grain != Grain::Trace {
-            self.read_sampling_weights()?;
-        }
+        self.read_sampling_weights()?;
         let (mut requests, durations) = (std::mem::take(&mut self.found.requests), &inputs.durations);
         let whole = [Fact::Duration, Fact::Awaited, Fact::Own, Fact::TransitIn, Fact::Weight];
         let [duration, awaited, own, transit_in, weight] = whole.map(|fact| requests.facts.intern(&fact));

@@ -93,6 +93,38 @@ fn an_arbitrary_selection_is_not_different() {
 }
 
 #[test]
+fn a_sampler_neither_invents_nor_hides_a_correlation() {
+    // Of 17 failed requests one is of the tier gold, and the sampler has kept them all. It has kept as many successes of each tier.
+    for (gold_weight, free_weight, named) in [
+        (1, 16, None),
+        (4, 64, None),
+        (1, 1, Some("free")),
+        (16, 1, Some("free")),
+    ] {
+        let requests = each_second(0..1_700, |second| {
+            let outcome = match (second % 10, second % 170) {
+                (0, 0) => "tier=gold !".to_owned(),
+                (0, _) => "tier=free !".to_owned(),
+                (1..5, _) => format!("tier=gold weight={gold_weight}"),
+                _ => format!("tier=free weight={free_weight}"),
+            };
+            format!("1 0 shop/1/a server pay 0 10 {outcome}")
+        });
+        let window = TimeRange {
+            start_unix_nanos: NOW,
+            end_unix_nanos: NOW + 1_700 * SECOND,
+        };
+        let findings = explain_in(&requests, "{ status = error }", window).findings;
+        let of_tier = findings.iter().find(|finding| finding.what == "span.tier");
+        assert_eq!(
+            of_tier.map(|finding| &*finding.detail),
+            named,
+            "{gold_weight} and {free_weight}"
+        );
+    }
+}
+
+#[test]
 fn messages_of_agents_and_rare_keys_do_not_crowd_out_other_attributes() {
     let messages = Vec::from_iter((0..300).map(|n| format!("llm.input_messages.{n}.message.role=user"))).join(" ");
     let runs = each_second(0..200, |second| {
