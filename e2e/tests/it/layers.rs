@@ -95,6 +95,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "boxed",
             "comparison",
+            "conventions",
             "counts",
             "error-groups",
             "fingerprint",
@@ -340,6 +341,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "comparison",
             "consensus",
             "context",
+            "conventions",
             "datastore",
             "error-groups",
             "incidents",

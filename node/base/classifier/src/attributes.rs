@@ -6,7 +6,11 @@
 mod facts;
 mod signs;
 
-use conventions::{DATABASE, PEER, PORT, QUEUE, ROUTE, RPC_SERVICE, STATEMENT, STATUS, URL};
+use conventions::{
+    DATABASE, DATABASE_NAME, DATABASE_OPERATION, HTTP_METHOD, KAFKA_OFFSET, MESSAGE_ID, MESSAGING_OPERATION,
+    MESSAGING_SYSTEM, MODEL_PROVIDER, PEER_HOST, PEER_SERVICE, PORT, QUEUE, ROUTE, ROUTING_KEY, RPC_SERVICE, STATEMENT,
+    STATUS, URL, USER_AGENT,
+};
 use fingerprint::ErrorTexts;
 use model::column::{DictView, Values, slice_at};
 use model::{Value, ValueRef};
@@ -103,35 +107,20 @@ const OF_REQUESTS: Keys = &[
     (Meaning::Database, &DATABASE),
     (Meaning::Database, &["jdbc.datasource.driver", "db.type"]),
     (Meaning::Preparation, &["pgx.prepare_stmt.name"]),
-    (Meaning::Broker, &["messaging.system"]),
-    (Meaning::Messaging, &["messaging.operation.type", "messaging.operation"]),
-    (
-        Meaning::Message,
-        &[
-            "messaging.batch.message_count",
-            "messaging.message.id",
-            "messaging.message_id",
-        ],
-    ),
-    (
-        Meaning::Message,
-        &[
-            "messaging.kafka.offset",
-            "messaging.kafka.message.offset",
-            "messaging.kafka.partition",
-        ],
-    ),
+    (Meaning::Broker, &MESSAGING_SYSTEM),
+    (Meaning::Messaging, &MESSAGING_OPERATION),
+    (Meaning::Message, &["messaging.batch.message_count"]),
+    (Meaning::Message, &MESSAGE_ID),
+    (Meaning::Message, &KAFKA_OFFSET),
+    (Meaning::Message, &["messaging.kafka.partition"]),
     (Meaning::GraphQlOperation, &["graphql.operation.type"]),
     (Meaning::GraphQlPath, &["graphql.field.path", "graphql.path"]),
     (Meaning::Component, &["component"]),
     (Meaning::MeshService, &["istio.canonical_service"]),
     (Meaning::Route, ROUTE.split_at(1).0),
-    (Meaning::Method, &["http.request.method", "http.method"]),
+    (Meaning::Method, &HTTP_METHOD),
     (Meaning::Path, ROUTE.split_at(1).1),
-    (
-        Meaning::UserAgent,
-        &["user_agent.original", "http.user_agent", "user_agent"],
-    ),
+    (Meaning::UserAgent, &USER_AGENT),
 ];
 
 /// By precedence.
@@ -140,25 +129,17 @@ const OF_PEERS: Keys = &[
     (Meaning::TemporaryQueue, &["messaging.destination.temporary"]),
     (Meaning::Queue, &QUEUE),
     (Meaning::Queue, &["messaging.source.name", "bullmq.queue.name"]),
-    (
-        Meaning::Queue,
-        &[
-            "messaging.rabbitmq.destination.routing_key",
-            "messaging.rabbitmq.routing_key",
-        ],
-    ),
-    (Meaning::LogicalPeer, PEER.split_at(2).0),
-    (Meaning::Host, PEER.split_at(2).1),
+    (Meaning::Queue, &ROUTING_KEY),
+    (Meaning::LogicalPeer, PEER_SERVICE),
+    (Meaning::Host, PEER_HOST),
     (Meaning::Host, &["out.host"]),
     (Meaning::Url, &URL),
     (Meaning::LogicalPeer, &RPC_SERVICE),
     (Meaning::FailedMethod, &["rpc.method"]),
-    (Meaning::Provider, &["gen_ai.provider.name", "gen_ai.system"]),
+    (Meaning::Provider, &MODEL_PROVIDER),
     (Meaning::Port, &PORT),
-    (
-        Meaning::DatabaseSign,
-        &["db.operation.name", "db.operation", "db.namespace", "db.name"],
-    ),
+    (Meaning::DatabaseSign, &DATABASE_OPERATION),
+    (Meaning::DatabaseSign, &DATABASE_NAME),
     (Meaning::DatabaseSign, &STATEMENT),
     (Meaning::Statement, &STATEMENT),
 ];

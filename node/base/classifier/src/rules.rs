@@ -12,7 +12,7 @@ use crate::rule::{Rule, write_list};
 use crate::rule_table::{RuleTable, matches_any, patterns};
 
 /// The version of the built-in rules.
-const VERSION: u64 = 3;
+const VERSION: u64 = 4;
 /// The version of the groups of errors.
 const GROUPING: u64 = 1;
 

@@ -1,8 +1,6 @@
-//! OpenTelemetry's semantic conventions, current and former: the span attributes that name a peer, an error or a route.
-//!
-//! The classifier, the service graph and comparisons read these lists. The web UI copies some in `core/conventions.js`, which a test
-//! compares with them. In each list the first attribute that is present counts.
+//! OpenTelemetry's semantic conventions: the names of attributes, and functions on the names of peers, routes and errors.
 
+mod attributes;
 pub mod go_regex;
 pub mod llm;
 pub mod llm_messages;
@@ -13,6 +11,11 @@ pub mod wildcard;
 
 use std::net::IpAddr;
 
+pub use attributes::{
+    COLLECTION, DATABASE, DATABASE_NAME, DATABASE_OPERATION, ERROR_MESSAGE, ERROR_TYPE, HTTP_METHOD, KAFKA_OFFSET,
+    MESSAGE_ID, MESSAGING_OPERATION, MESSAGING_SYSTEM, MODEL_PROVIDER, PEER, PEER_HOST, PEER_IP, PEER_SERVICE, PORT,
+    QUEUE, ROUTE, ROUTING_KEY, RPC_SERVICE, STATEMENT, STATUS, URL, USER_AGENT, is_exception_event,
+};
 pub use name_limit::{NAMES_MAX, OTHER, VARIANTS_MAX, VariantCounter, folded_names, is_named_by, may_fold};
 pub use name_pattern::{ID, name_pattern};
 pub use status_code::{StatusCode, status_name};
@@ -21,41 +24,6 @@ pub use status_code::{StatusCode, status_name};
 pub const RULES_MAX: usize = 64;
 /// Their conditions on attributes, events and errors, likewise.
 pub const RULE_CONDITIONS_MAX: usize = 100;
-
-/// The other end of a call, by its service name or host.
-pub const PEER: [&str; 6] = [
-    "service.peer.name",
-    "peer.service",
-    "server.address",
-    "net.peer.name",
-    "peer.hostname",
-    "http.host",
-];
-/// The URL of a client's request; its host names the peer if no attribute of [`PEER`] does.
-pub const URL: [&str; 2] = ["url.full", "http.url"];
-/// The port at the host of [`PEER`].
-pub const PORT: [&str; 2] = ["server.port", "net.peer.port"];
-/// The address that a client is connected to.
-pub const PEER_IP: [&str; 3] = ["network.peer.address", "net.sock.peer.addr", "net.peer.ip"];
-/// The interface that an RPC calls; it names the peer if no attribute of [`PEER`] does.
-pub const RPC_SERVICE: [&str; 1] = ["rpc.service"];
-pub const QUEUE: [&str; 2] = ["messaging.destination.name", "messaging.destination"];
-pub const DATABASE: [&str; 2] = ["db.system.name", "db.system"];
-pub const STATEMENT: [&str; 2] = ["db.query.text", "db.statement"];
-pub const COLLECTION: [&str; 2] = ["db.collection.name", "db.mongodb.collection"];
-/// The status of an HTTP or gRPC response.
-pub const STATUS: [&str; 5] = [
-    "http.response.status_code",
-    "http.status_code",
-    "rpc.response.status_code",
-    "rpc.status_code",
-    "rpc.grpc.status_code",
-];
-pub const ERROR_TYPE: [&str; 2] = ["error.type", "exception.type"];
-/// The reason of an error whose span has no status message.
-pub const ERROR_MESSAGE: [&str; 3] = ["error.message", "exception.message", "grpc.error_message"];
-/// The endpoint of an HTTP request: its template, else its path.
-pub const ROUTE: [&str; 3] = ["http.route", "url.path", "http.target"];
 
 /// A peer's name without its port. `None` for an IP address, which names only the pod that the caller happens to be
 /// connected to.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use comparison::answer::Kind;
+use conventions::is_exception_event;
 use model::SpanId;
 use root_causes::Cause;
 use serde::{Deserialize, Serialize};
@@ -167,7 +168,7 @@ impl Exception {
         let error = cause.error_message.as_deref().unwrap_or_default();
         let mut candidates = Vec::new();
         for one in spans_of(trace) {
-            for event in one.span.events.iter().filter(|event| event.name == "exception") {
+            for event in one.span.events.iter().filter(|event| is_exception_event(&event.name)) {
                 let message = text_of(&event.attributes, "exception.message");
                 let first_line = message.lines().next().unwrap_or_default();
                 let is_named = !first_line.is_empty() && error.contains(&clipped(first_line, NAME_CHARS_MAX));
@@ -185,7 +186,7 @@ impl Exception {
     /// The last exception of a failed span. A span without one has the `error` of another span of its service.
     pub fn of_span(trace: &Trace, span_id: SpanId, error: &str) -> Option<Self> {
         let last_of = |one: &Located<'_>| {
-            let event = one.span.events.iter().rfind(|event| event.name == "exception")?;
+            let event = one.span.events.iter().rfind(|event| is_exception_event(&event.name))?;
             Some(Self::recorded_in(event, one))
         };
         let failed = spans_of(trace).find(|one| one.span.span_id == span_id.0)?;

@@ -144,7 +144,7 @@ impl EndpointRules {
             destinations: queues.iter().filter(|_| is_default).cloned().collect(),
             other_queue_names: queues
                 .into_iter()
-                .chain([sources.attribute("messaging.system")])
+                .chain(conventions::MESSAGING_SYSTEM.map(|key| sources.attribute(key)))
                 .collect(),
             messaging_operation: sources.attribute("messaging.operation.type"),
             conventional_peers: conventional

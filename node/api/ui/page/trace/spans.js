@@ -166,5 +166,5 @@ export function subjectOf({ name, sent: { attributes, kind } }) {
 }
 
 /** An exception that came as a log record has a name of its own. @param {SpanEvent} event */
-export const isException = ({ name, attributes = [] }) =>
-  name === 'exception' || attributes.some(({ key = '' }) => key.startsWith('exception.'));
+export const isException = ({ name = '', attributes = [] }) =>
+  /(^|\.)exception$/.test(name) || attributes.some(({ key = '' }) => key.startsWith('exception.'));

@@ -291,7 +291,7 @@ impl Classifier {
             Meaning::Skipped => mark_if(is_listed(SKIPPED_MESSAGES, text), Mark::Skipped),
             Meaning::Escaped => mark_if(text.eq_ignore_ascii_case("true"), Mark::Escaped),
             Meaning::ExceptionType => mark_if(is_listed(CLIENT_EXCEPTIONS, text), Mark::ClientException),
-            Meaning::EventName if text == "exception" => Some(Fact::Exception),
+            Meaning::EventName if conventions::is_exception_event(text) => Some(Fact::Exception),
             Meaning::EventName if is_listed(FAILURE_EVENTS, text) => Some(Fact::Mark(Mark::Escaped)),
             Meaning::EventName => Some(Fact::Mark(Mark::OtherEvent)),
             Meaning::Messaging => Some(Fact::Messaging(messaging_operation(text))),

@@ -122,7 +122,10 @@ fn failure_reason(span: &Span) -> String {
 
 /// `TYPE: MESSAGE`, or the one that the event has.
 fn last_exception(span: &Span) -> Option<String> {
-    let event = span.events.iter().rfind(|event| event.name == "exception")?;
+    let event = span
+        .events
+        .iter()
+        .rfind(|event| conventions::is_exception_event(&event.name))?;
     let parts = ["exception.type", "exception.message"].map(|key| text_of(&event.attributes, key));
     Some(Vec::from_iter(parts.into_iter().flatten().filter(|part| !part.is_empty())).join(": "))
 }

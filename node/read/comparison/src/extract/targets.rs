@@ -14,7 +14,7 @@ use crate::facts::{PeerKind, first_text, text};
 /// The attributes that describe a peer. All but the last list name it, in this order.
 const LISTS: [&[&str]; 5] = [&PEER, &QUEUE, &conventions::DATABASE, &RPC_SERVICE, &PORT];
 /// The position of `server.address` among the values of a group.
-const HOST: usize = 2 + 2;
+const HOST: usize = 2 + conventions::PEER_SERVICE.len();
 
 pub(super) fn target_columns() -> impl Iterator<Item = ColumnRef> {
     LISTS.into_iter().flatten().map(|key| of_span(key))
