@@ -193,6 +193,19 @@ fn check_expr(expr: &Expr) -> Result<Type> {
         Expr::Static(value) => Ok(value.ty()),
         Expr::Field(field) if matches!(field.name, Name::Any(_)) => refuse(misplaced_wildcard(field)),
         Expr::Field(field) => Ok(field.ty()),
+        // Like `name != nil`, this is allowed for a field that is always present.
+        Expr::Not(inner)
+            if let Expr::Compare {
+                op: CompareOp::Eq,
+                lhs,
+                rhs,
+            } = &**inner
+                && [lhs, rhs]
+                    .iter()
+                    .any(|side| matches!(***side, Expr::Static(Static::Nil))) =>
+        {
+            check_compare(inner, CompareOp::Ne, lhs, rhs)
+        }
         Expr::Not(inner) => match check_expr(inner)? {
             Type::Bool | Type::Unknown => Ok(Type::Bool),
             _ => refuse(format!("this operator does not take this type: {expr}")),
