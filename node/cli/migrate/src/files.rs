@@ -4,7 +4,7 @@
 //! file ─► a blocking thread: saved::read ─► bounded queue ─► shift ─► import
 //! ```
 //! Small files share a request, because each request becomes a block. The files of an export go to the tenant that they came
-//! from. Unlike the history of another system, a span past the retention fails the command: the user has named its file.
+//! from. A span past the retention fails the command.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Read, Write};

@@ -14,6 +14,7 @@ use wire::ingest::Rejection;
 
 use crate::checkpoint::Checkpoint;
 use crate::endpoint::Endpoint;
+use crate::window::{Window, timestamp};
 use admin_protocol::receipt::Receipt;
 
 /// A trace is never split over requests, and this is the default of `listen.request_bytes_max`.
@@ -23,6 +24,8 @@ pub(crate) const TRACE_BYTES_MAX: usize = 64 << 20;
 pub(crate) const SEEN_MAX: usize = 3_000_000;
 /// Maximum number of traces per tenant that are read back for verification.
 const SAMPLES_MAX: usize = 100;
+/// The command and the node read their clocks at different moments, and the clocks may differ.
+const RETENTION_SLACK_NANOS: u64 = 300_000_000_000;
 
 /// One run of `vivace import`.
 #[derive(Debug)]
@@ -124,6 +127,25 @@ impl<'a> TenantImport<'a> {
         self.problems += 1;
         self.is_part_incomplete = true;
         Ok(writeln!(self.out, "not imported: {problem}")?)
+    }
+
+    /// The part of a requested range that is past the tenant's retention. `None` if the range asks for no more than the retention,
+    /// as `--since 14d` does for a retention of 14 days.
+    pub(crate) fn expired_part(&self, window: Window) -> Option<Window> {
+        let oldest = self.totals.oldest_unix_nanos;
+        (window.start.saturating_add(RETENTION_SLACK_NANOS) < oldest).then(|| Window {
+            end: window.end.min(oldest),
+            ..window
+        })
+    }
+
+    /// Reports that the source has history which is past the tenant's retention.
+    pub(crate) fn report_expired(&mut self) -> Result<()> {
+        self.report(&format!(
+            "the traces before {:.0} are past the retention of tenant {}: raise it and run again, or leave them out with --since",
+            timestamp(self.totals.oldest_unix_nanos),
+            self.totals.tenant
+        ))
     }
 
     pub(crate) fn batch_bytes(&self) -> usize {

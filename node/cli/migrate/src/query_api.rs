@@ -21,7 +21,7 @@ use self::client::Client;
 use self::search::Searcher;
 use crate::endpoint::Endpoint;
 use crate::import::{Import, TenantImport, ensure_complete};
-use crate::window::{HOUR, MILLI, Window, timestamp};
+use crate::window::{HOUR, MILLI, Window};
 
 /// The checkpoint's key for a service that the source does not list.
 const UNLISTED: &str = "unlisted";
@@ -66,13 +66,7 @@ impl Source {
     pub async fn import(&self, import: &mut Import, out: &mut (dyn Write + Send)) -> Result<()> {
         let mut sink = TenantImport::begin(import, None, out).await?;
         let start = self.window.start.max(sink.totals.oldest_unix_nanos);
-        if start > self.window.start {
-            writeln!(
-                sink.out,
-                "traces before {:.0} are past the retention (raise it and run again to keep them)",
-                timestamp(start)
-            )?;
-        }
+        let expired = sink.expired_part(self.window);
         let window = Window { start, ..self.window };
         let mut searcher = Searcher {
             client: Client::new(self.protocol, self.api.clone()),
@@ -130,7 +124,23 @@ impl Source {
         if window.start < window.end {
             self.report_unfound(&unfound, known.len(), window, &mut sink)?;
         }
+        if let Some(expired) = expired
+            && self.has_traces(expired).await?
+        {
+            sink.report_expired()?;
+        }
         ensure_complete(sink.finish().await?)
+    }
+
+    async fn has_traces(&self, window: Window) -> Result<bool> {
+        let mut client = Client::new(self.protocol, self.api.clone());
+        let pass = self.first_pass(&client, window).await?;
+        for service in pass.searched_services(window) {
+            if client.search(service, window, 1).await?.len() > 0 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn first_pass(&self, client: &Client, window: Window) -> Result<Pass> {
@@ -208,13 +218,19 @@ impl Source {
 }
 
 impl Pass {
+    /// `None` stands for a search without a service.
+    fn searched_services(&self, window: Window) -> Vec<Option<&str>> {
+        let named = self.services.iter().map(|name| Some(name.as_str()));
+        named
+            .chain((window.start < self.unlisted_before).then_some(None))
+            .collect()
+    }
+
     /// Returns the services whose searches found a trace.
     async fn import_hour(&self, hour: Window, searcher: &mut Searcher<'_, '_>) -> Result<Vec<Option<&str>>> {
         searcher.seen.clear();
-        let mut services: Vec<Option<&str>> = self.services.iter().map(|name| Some(name.as_str())).collect();
-        services.extend((hour.start < self.unlisted_before).then_some(None));
         let mut found = Vec::new();
-        for service in services {
+        for service in self.searched_services(hour) {
             if searcher.import(service, hour).await? {
                 found.push(service);
             }

@@ -21,6 +21,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
+use wire::ingest::Rejection;
 
 pub use self::file::read_file;
 use self::file::{Footer, TAIL_BYTES};
@@ -63,7 +64,7 @@ impl BlockOutcome {
             Self::Read => "read",
             Self::InCheckpoint => "finished by an earlier run",
             Self::OutsideWindow => "outside --since and --until",
-            Self::PastRetention => "past the retention (raise it and run again to keep them)",
+            Self::PastRetention => "past the retention",
             Self::Vanished => "deleted by Tempo meanwhile",
             Self::Failed => "failed",
         }
@@ -162,6 +163,11 @@ impl Source {
             } else if pass == PASSES_MAX {
                 sink.report("Tempo keeps deleting blocks before they are read: stop its compaction and run again")?;
             }
+        }
+        let has_expired = outcomes.contains_key(&BlockOutcome::PastRetention)
+            || sink.totals.rejected.contains_key(Rejection::TooOld.label());
+        if has_expired && sink.expired_part(self.window).is_some() {
+            sink.report_expired()?;
         }
         let outcomes: Vec<_> = outcomes
             .iter()

@@ -87,7 +87,8 @@ async fn a_tempo_bucket_is_stored_once_however_often_it_is_imported() {
     };
 
     let node = start_with(&data, "").await;
-    assert_contains(&vivace(&line(&node)).await.unwrap(), "3 past the retention");
+    assert_contains(&vivace(&line(&node)).await.unwrap_err(), "3 past the retention");
+    vivace(&format!("{} --since 14d", line(&node))).await.unwrap();
     node.stop().await;
 
     let node = start_with(&data, LONG_RETENTION).await;
@@ -282,6 +283,60 @@ async fn an_export_has_every_trace_once_and_complete_across_searches_hours_and_r
     .await;
     assert_contains(&vivace(&format!("{line}/crowded")).await.unwrap(), "exported 25 traces");
     node.stop().await;
+}
+
+/// Spans of short traces arrive in random order between the runs, so traces appear, grow, and move to an earlier hour.
+#[tokio::test]
+async fn a_repeated_export_has_every_late_span_once() {
+    use rand::seq::SliceRandom as _;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    for (seed, format) in [(1, "json"), (2, "json"), (3, "proto")] {
+        let mut random = rand::rngs::StdRng::seed_from_u64(seed);
+        let folder = tempfile::tempdir().unwrap();
+        let node = start_with(&folder.path().join("data"), "").await;
+        let start = (now_unix_nanos() / HOUR - 6) * HOUR;
+        let mut spans = Vec::new();
+        for trace in 1..=24 {
+            // Most traces cross a full hour, and some cross the start of the export.
+            let first = start + random.random_range(0..4) * HOUR - random.random_range(0..20) * 60 * SECOND;
+            spans.extend((1..=3).map(|id| span(trace, id, first + (id - 1) * 600 * SECOND)));
+        }
+        spans.shuffle(&mut random);
+        for (run, late) in (1..).zip(spans.chunks(12)) {
+            post(&node, if run % 2 == 0 { "/v1/import" } else { "/v1/traces" }, late).await;
+            let line = format!(
+                "export --url http://{} --start {} --end {} --limit 5 --format {format} --to {}/out",
+                node.http,
+                start / SECOND,
+                (start + run.min(4) * HOUR) / SECOND,
+                folder.path().display()
+            );
+            vivace(&line).await.unwrap();
+            assert_contains(&vivace(&line).await.unwrap(), "exported 0 traces with 0 spans");
+        }
+        let mut otlp = Vec::new();
+        for line in String::from_utf8(exported(&folder.path().join("out"), "jsonl").concat())
+            .unwrap()
+            .lines()
+        {
+            otlp.extend(wire::json::export_request(line.as_bytes()).unwrap());
+        }
+        let framed = exported(&folder.path().join("out"), "binpb").concat();
+        let mut rest = &framed[..];
+        while let Some(length) = rest.split_off(..4) {
+            otlp.extend(
+                rest.split_off(..u32::from_be_bytes(length.try_into().unwrap()) as usize)
+                    .unwrap(),
+            );
+        }
+        assert_eq!(
+            count_by_trace(&otlp).into_values().collect::<Vec<_>>(),
+            [3; 24],
+            "seed {seed}"
+        );
+        node.stop().await;
+    }
 }
 
 #[tokio::test]
@@ -490,6 +545,32 @@ async fn jaeger_and_zipkin_are_imported_beyond_their_search_limit() {
     )
     .await;
     assert_contains(&vivace(&line("zipkin")).await.unwrap_err(), "raise --limit");
+    source.stop().await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_import_fails_only_if_it_leaves_out_history_that_was_asked_for() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = format!("{LONG_RETENTION}\nquery: {{jaeger: {{address: 0}}, zipkin: {{}}}}");
+    let source = start_with(&folder.path().join("source"), &settings).await;
+    let node = start_with(&folder.path().join("node"), "limits: {defaults: {retention: 3h}}").await;
+    let import = async |system: &str, since: &str| {
+        vivace(&format!(
+            "import {system} --from http://{}/{system} --to http://{} --since {since}",
+            source.http, node.otlp_http
+        ))
+        .await
+    };
+    post(&source, "/v1/import", &[span(1, 1, now_unix_nanos() - HOUR)]).await;
+    for system in ["jaeger", "zipkin"] {
+        import(system, "12h").await.unwrap();
+    }
+    post(&source, "/v1/import", &[span(2, 1, now_unix_nanos() - 6 * HOUR)]).await;
+    for system in ["jaeger", "zipkin"] {
+        assert_contains(&import(system, "12h").await.unwrap_err(), "past the retention");
+        import(system, "3h").await.unwrap();
+    }
     source.stop().await;
     node.stop().await;
 }

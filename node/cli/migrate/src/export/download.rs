@@ -16,11 +16,12 @@ const ATTEMPTS: u32 = 3;
 /// The last bytes of a file, which have the key-value metadata of its footer, the footer's length and the format's mark.
 const TAIL_BYTES: usize = 1024;
 
-/// A node's description of a file, from the footer's key `vivace.contents` (`search::queries::export::file`).
+/// The description of a file. A Parquet file has it in the footer's key `vivace.contents` (`search::queries::export::file`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Contents {
     pub(super) rows: usize,
-    /// The rows that are not late events without their span.
+    /// A count that no arrival lowers. For Parquet: the rows that are not late events without their span. For OTLP: the traces
+    /// that match in the file's hour, also if an earlier file holds them.
     pub(super) spans: usize,
     /// The latest start, end or event, in Unix nanoseconds.
     pub(super) latest: u64,
