@@ -492,6 +492,7 @@ RangeResponse:
     metrics: {$ref: "#/components/schemas/QueryCost"}
     status: {$ref: "#/components/schemas/Completeness"}
     message: {type: string, description: "The reason of a partial answer, or a hint about the query."}
+    step: {type: string, description: "The step in nanoseconds. JSON has it for Grafana's current data source, and with `X-Vivace-Fields: all`."}
 Series:
   type: object
   properties:

@@ -126,6 +126,11 @@ fn questions() -> Vec<Question> {
         ask("/api/v2/search/tag/{tagName}/values", "", list("/tagValues")),
         ask("/api/metrics/query_range", count, list("/series")),
         ask("/api/metrics/query_range", histogram, plain),
+        ask(
+            "/api/metrics/query_range",
+            "?since=1h&q={}|compare({status=error})",
+            plain,
+        ),
         ask("/api/metrics/query", count, plain),
         ask(
             "/metrics/query",

@@ -282,6 +282,23 @@ async fn a_scraped_query_is_complete_or_fails() {
 }
 
 #[tokio::test]
+async fn json_has_the_step_only_for_clients_that_take_the_field() {
+    let server = open("").await;
+    let mut answer = found();
+    answer.step_nanos = 10_000_000_000;
+    *server.script.metrics.lock() = answer;
+    for (header, has_step) in [
+        (("user-agent", "Grafana/13.4.1 (linux; amd64) tempo/13.5.1"), true),
+        (("x-vivace-fields", "all"), true),
+        (("user-agent", "Grafana/12.0.0"), false),
+        (("user-agent", "Go-http-client/1.1"), false),
+    ] {
+        let body = server.get(RANGE, &[header]).await.json::<Value>().await.unwrap();
+        assert_eq!(body["step"].as_str(), has_step.then_some("10000000000"), "{header:?}");
+    }
+}
+
+#[tokio::test]
 async fn grafana_shows_a_partial_answer_in_its_legend_and_its_alert_rules_fail() {
     let server = open("").await;
     let (panel, alert) = ([("user-agent", "Grafana/12.0.0")], [("fromalert", "true")]);
@@ -298,4 +315,6 @@ async fn grafana_shows_a_partial_answer_in_its_legend_and_its_alert_rules_fail()
         "PARTIAL: block 1: away"
     );
     assert_eq!(server.get(RANGE, &alert).await.status(), 503);
+    let without_from_alert = [("user-agent", "Go-http-client/1.1"), ("x-rule-uid", "errors")];
+    assert_eq!(server.get(RANGE, &without_from_alert).await.status(), 503);
 }

@@ -1,6 +1,5 @@
 //! Searches for a text in any value: as whole words by the index, and as a substring by a scan that shows its progress.
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -41,7 +40,10 @@ pub(super) async fn find_pairs_or_text(
         if found.missing.is_some() || has_traces(&found, args.output == Output::Json) {
             return Ok((search, found));
         }
-        eprint_line(format!("no span matches {filter}; looking for the text in all values"));
+        let range = in_parentheses(found.advice);
+        eprint_line(format!(
+            "no span matches {filter}{range}; looking for the text in all values"
+        ));
     }
     let text = query::shorthand::unquoted(&text).unwrap_or(&text).to_owned();
     find_text(node, text, args, accept).await
@@ -59,13 +61,18 @@ pub(super) async fn find_text(
         if found.missing.is_some() || has_traces(&found, args.output == Output::Json) {
             return Ok((Operation::Words(text), found));
         }
-        if std::io::stderr().is_terminal() {
-            eprintln!("no value has this as whole words; scanning for it inside words");
-        }
+        let range = in_parentheses(found.advice);
+        eprint_line(format!(
+            "no value has this as whole words{range}; scanning for it inside words"
+        ));
     }
     let text = Operation::Text(text);
     let found = scan(node, &text, args, accept).await?;
     Ok((text, found))
+}
+
+fn in_parentheses(advice: Option<String>) -> String {
+    advice.map(|advice| format!(" ({advice})")).unwrap_or_default()
 }
 
 /// A table of the traces that have the UUID of trace `id` as a value, if there are others; and what the answer lacks.
@@ -128,6 +135,7 @@ async fn scan(node: &ApiClient, text: &Operation, args: &QueryArgs, accept: &str
     }
     let (mut all, mut missing, limit) = (SearchResponse::default(), None, args.limit as usize);
     let (mut slice, mut until, mut length) = (args.clone(), end, FIRST_SLICE);
+    let mut thinning_note = None;
     while until > start && all.traces.len() < limit {
         let from = until.saturating_sub(length)?.max(start);
         (slice.start, slice.end) = (Some(from), Some(until));
@@ -136,6 +144,10 @@ async fn scan(node: &ApiClient, text: &Operation, args: &QueryArgs, accept: &str
         let ((path, parameters), before) = (request(text, &slice), progress.seconds);
         let found = progress.during(&state, node.get(&path, &parameters, accept)).await?;
         missing = missing.or(found.missing);
+        // The node's advice names the slice, and then any thinning.
+        thinning_note = thinning_note.or(found
+            .advice
+            .and_then(|advice| Some(advice[advice.find("; ")?..].to_owned())));
         let mut traces = SearchResponse::decode(found.body)?.traces;
         traces.retain(|trace| all.traces.iter().all(|known| known.trace_id != trace.trace_id));
         all.traces.extend(traces);
@@ -148,11 +160,12 @@ async fn scan(node: &ApiClient, text: &Operation, args: &QueryArgs, accept: &str
     }
     all.traces.truncate(limit);
     let body = all.encode_to_vec().into();
-    Ok(Fetched {
-        body,
-        missing,
-        advice: None,
-    })
+    let advice = format!(
+        "searched from {start:.0} to {end:.0}{}",
+        thinning_note.unwrap_or_default()
+    );
+    let advice = all.traces.is_empty().then_some(advice);
+    Ok(Fetched { body, missing, advice })
 }
 
 /// A line on a terminal's standard error, from the first second on. Dropping it clears the line.

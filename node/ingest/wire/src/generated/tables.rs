@@ -111,6 +111,7 @@ pub static QUERY_RANGE_RESPONSE: Message = Message {
         Field { number: 2, json: "metrics", kind: Kind::Message(&SEARCH_METRICS), shape: Shape::Singular },
         Field { number: 3, json: "status", kind: Kind::Enum(&[(0, "COMPLETE"), (1, "PARTIAL")]), shape: Shape::Singular },
         Field { number: 4, json: "message", kind: Kind::Text, shape: Shape::Singular },
+        Field { number: 5, json: "step", kind: Kind::Uint64, shape: Shape::Singular },
     ],
 };
 

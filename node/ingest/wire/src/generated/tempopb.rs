@@ -291,6 +291,8 @@ pub struct QueryRangeResponse {
     pub status: i32,
     #[prost(string, tag = "4")]
     pub message: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub step: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TimeSeries {

@@ -187,6 +187,7 @@ fn metrics() {
         metrics: None,
         status: PartialStatus::Partial as i32,
         message,
+        step: 0,
     };
     check(
         response,

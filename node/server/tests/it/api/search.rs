@@ -22,6 +22,26 @@ async fn planned_search(server: &TestServer, path: &str) -> (TimeRange, usize, u
 }
 
 #[tokio::test]
+async fn an_empty_search_names_its_range() {
+    let server = open("").await;
+    let advice = async |path: &str| {
+        let response = server.get(path, &[]).await;
+        let advice = response.headers().get("x-vivace-advice");
+        advice.map(|advice| advice.to_str().unwrap().to_owned())
+    };
+    assert_eq!(
+        advice("/api/search?q={}&start=1600000000&end=1600007200")
+            .await
+            .unwrap(),
+        "searched the 2h from 2020-09-13T12:26:40Z to 2020-09-13T14:26:40Z"
+    );
+    let relative = advice("/api/search?q={}&since=3d").await.unwrap();
+    assert!(relative.starts_with("searched the 3d from"), "{relative}");
+    *server.script.search.lock() = found();
+    assert_eq!(advice("/api/search?q={}").await, None);
+}
+
+#[tokio::test]
 async fn a_search_response_has_tempos_format() {
     let server = open("").await;
     *server.script.search.lock() = found();

@@ -3,7 +3,8 @@
 //! A label keeps the type of its group-by value, except that lists become text, because no client shows them. An
 //! incomplete result has the status PARTIAL and the reason in its body.
 
-use http::{HeaderName, HeaderValue};
+use http::header::USER_AGENT;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use query::metrics::{Series, SeriesExemplar};
 use query::reason::{Code, Reason};
 use query::value::Static;
@@ -17,18 +18,27 @@ use super::{EncodedAnswer, Encoding, ResponseFormat, any_value, columns, search_
 use backend::api_error::ApiError;
 use backend::querier::MetricsAnswer;
 
-/// The step of a range response, in seconds. Tempo's message has no field for it.
+/// The step of a range response, in seconds, for the clients whose JSON must not have the field `step`.
 const STEP_HEADER: HeaderName = HeaderName::from_static("x-vivace-step");
 const NANOS_PER_MILLI: u64 = 1_000_000;
 /// The minimum size of an encoded sample: tag, length, and the tag and varint of a present-day timestamp, with no
 /// value.
 const SAMPLE_BYTES_MIN: u64 = 9;
 
+/// Whether a client takes the field `step` of a range response. Grafana's data source needs it to draw the steps without a sample
+/// as gaps. Its older versions reject JSON with that field, and do not name themselves in their user agent.
+pub(crate) fn takes_step(headers: &HeaderMap) -> bool {
+    let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+    let mut products = agent.unwrap_or_default().split(' ').skip(1);
+    ResponseFormat::of(headers) != ResponseFormat::Json || products.any(|product| product.starts_with("tempo/"))
+}
+
 /// `tempopb.QueryRangeResponse`.
 pub(crate) fn range(
     answer: &MetricsAnswer,
     series_max: u32,
     format: ResponseFormat,
+    takes_step: bool,
     bytes_max: ByteSize,
 ) -> Result<EncodedAnswer, ApiError> {
     let samples: usize = answer.series.iter().map(|series| series.samples.len()).sum();
@@ -36,7 +46,10 @@ pub(crate) fn range(
         return Err(too_large(bytes_max));
     }
     let encoding = encoding(&table::QUERY_RANGE_RESPONSE, answer, format, bytes_max);
-    let mut encoded = encoding.encode(|| range_message(answer, series_max))?;
+    let mut encoded = encoding.encode(|| QueryRangeResponse {
+        step: if takes_step { answer.step_nanos } else { 0 },
+        ..range_message(answer, series_max)
+    })?;
     name_codes(&mut encoded, answer, series_max);
     let step = HeaderValue::try_from((answer.step_nanos as f64 / 1e9).to_string());
     encoded.headers.extend(step.ok().map(|step| (STEP_HEADER, step)));
@@ -96,6 +109,7 @@ pub(crate) fn range_message(answer: &MetricsAnswer, series_max: u32) -> QueryRan
         metrics: Some(search_metrics(&answer.stats)),
         status,
         message,
+        step: answer.step_nanos,
     }
 }
 

@@ -1,5 +1,7 @@
 //! The MCP tools. Names and arguments match Tempo's MCP server, so that its clients work unchanged.
 
+use std::sync::Arc;
+
 use ::http::HeaderMap;
 use query::ast::Body;
 use query::reason::Reason;
@@ -356,10 +358,11 @@ impl Api {
         let (start, end) = params::window_of(start.as_deref(), end.as_deref(), &rules)?;
         let pairs = Params::from_pairs(vec![("q", query), ("start", start), ("end", end)]);
         let plan = params::parse_search(&pairs, &rules)?.plan()?;
-        let found = self.run_search(&caller, plan, None).await?;
+        let found = self.run_search(&caller, Arc::clone(&plan), None).await?;
+        let advice = self.empty_search_advice(&caller, &plan, &found);
         let bytes_max = self.settings.query.response_bytes_max;
         let encoded = answer::search(&found, ids(&caller.limits), ResponseFormat::JsonAllFields, bytes_max)?;
-        text(encoded.body, &found.stats.missing)
+        text(encoded.body, &found.stats.missing).map(|text| with_advice(text, advice.as_deref()))
     }
 
     async fn tool_metrics(

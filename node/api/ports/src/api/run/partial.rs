@@ -49,7 +49,8 @@ impl Audience {
         let is_grafana = has_agent(headers, &["Grafana/", "grpc-go/", "Go-http-client/"]);
         if has(ACCEPT_PARTIAL_HEADER.as_str(), "true") {
             Self::Program
-        } else if has("fromalert", "true") {
+        } else if has("fromalert", "true") || headers.contains_key("x-rule-uid") {
+            // Version 13.1 of the data source forwards only the second header.
             Self::AlertRule
         } else if is_grafana {
             Self::Dashboard
@@ -197,9 +198,10 @@ impl Mark {
         }
     }
 
-    /// Drilldown takes every series of a histogram for a bucket, and the single value of an instant query hides the others.
+    /// Drilldown takes every series of a histogram for a bucket, and every series of a comparison for an attribute. The single value
+    /// of an instant query hides the others.
     pub(super) fn of_metrics(plan: &MetricsPlan) -> Self {
-        match plan.is_histogram() || plan.intervals().is_instant() {
+        match plan.is_histogram() || plan.is_comparison() || plan.intervals().is_instant() {
             true => Self::Status,
             false => Self::Grafana,
         }

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use model::TraceId;
 use query::SearchPlan;
 use query::field::{Field, Name};
 use query::metrics::MetricsPlan;
+use settings::Period;
 
 use super::Api;
 use super::caller::Caller;
@@ -90,6 +92,32 @@ impl Api {
             self.name_by_topmost(caller, &mut answer.traces).await;
         }
         Ok(answer)
+    }
+
+    /// The range in which a search has found nothing. Clients have different defaults for it, and thinning may have deleted a match.
+    pub(crate) fn empty_search_advice(
+        &self,
+        caller: &Caller,
+        plan: &SearchPlan,
+        answer: &SearchAnswer,
+    ) -> Option<String> {
+        if !answer.traces.is_empty() || plan.request().after.is_some() {
+            return None;
+        }
+        let window = plan.request().window;
+        let start = window.start_unix_nanos;
+        let end = window.end_unix_nanos.min(self.clock.unix_nanos().max(start));
+        let time = |unix_nanos: u64| Timestamp::from_nanosecond(unix_nanos.into()).unwrap_or(Timestamp::MAX);
+        let length = Period::secs((end - start).div_ceil(1_000_000) / 1_000);
+        let mut advice = format!("searched the {length} from {:.0} to {:.0}", time(start), time(end));
+        let thinned = caller
+            .tenants
+            .iter()
+            .filter_map(|tenant| self.querier.thinned_until(tenant));
+        if let Some(until) = thinned.max().filter(|until| *until >= start) {
+            advice += &format!("; before {:.0}, thinning has left only the kept traces", time(until));
+        }
+        Some(advice)
     }
 
     pub(crate) async fn run_metrics(

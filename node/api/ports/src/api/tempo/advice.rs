@@ -1,4 +1,4 @@
-//! Adds [`query::advice`] to responses.
+//! Adds a hint about a query, such as [`query::advice`], to its response.
 
 use http::{HeaderName, HeaderValue};
 

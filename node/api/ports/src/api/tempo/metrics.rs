@@ -34,8 +34,9 @@ impl Api {
         let held_bytes = answer.series.iter().map(Series::held_bytes).sum();
         let bytes_max = self.settings.query.response_bytes_max;
         let advice = answer.advice.clone();
+        let takes_step = answer::series::takes_step(headers);
         let encode = move || match shape {
-            Shape::Range => answer::series::range(&answer, series_max, format, bytes_max),
+            Shape::Range => answer::series::range(&answer, series_max, format, takes_step, bytes_max),
             Shape::Instant => answer::series::instant(&answer, series_max, format, bytes_max),
         };
         let mut encoded = self.run_encoder(held_bytes, encode).await?;

@@ -6,6 +6,7 @@ use std::time::Instant;
 use http::HeaderMap;
 use query::answer::TraceMatch;
 
+use super::advice;
 use super::explain::{self, wants_explanation};
 use crate::api::answer::{self, EncodedAnswer, ResponseFormat, ids};
 use crate::api::params::{self, Params};
@@ -29,7 +30,12 @@ impl Api {
         }
         let held_bytes = answer.traces.iter().map(TraceMatch::held_bytes).sum();
         let (ids, bytes_max) = (ids(&caller.limits), self.settings.query.response_bytes_max);
+        let advice = self.empty_search_advice(&caller, &plan, &answer);
         let encode = move || answer::search(&answer, ids, format, bytes_max);
-        self.run_encoder(held_bytes, encode).await
+        let mut encoded = self.run_encoder(held_bytes, encode).await?;
+        if let Some(advice) = advice {
+            advice::add_header(&mut encoded, &advice);
+        }
+        Ok(encoded)
     }
 }

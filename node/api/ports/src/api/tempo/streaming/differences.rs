@@ -134,6 +134,7 @@ fn range_pieces(answer: &MetricsAnswer, series_max: u32) -> Vec<tempopb::QueryRa
         metrics: Some(answer::search_metrics(&answer.stats)),
         status: if at == last { status } else { 0 },
         message: if at == last { message.clone() } else { String::new() },
+        step: answer.step_nanos,
     };
     pieces.into_iter().enumerate().map(piece).collect()
 }
