@@ -24,6 +24,7 @@ mod grafana_links;
 mod imports;
 mod ineffective;
 mod kubernetes;
+mod manual_examples;
 mod many_nodes;
 mod many_tenants;
 mod misconfiguration;
