@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::json;
 use vivace_e2e::browser::{Browser, Options};
 use vivace_e2e::process::{Node, Process};
@@ -25,6 +26,15 @@ fn shell(arguments: &str) -> Command {
     let mut command = Command::new("sh");
     command.arg("-c").arg(format!("exec \"$0\" {arguments}")).arg(binary());
     command
+}
+
+/// Numbers differ from run to run; all other words must come, in their order.
+#[track_caller]
+fn assert_shows(printed: &str, shown: &str) {
+    let mut words = printed.split_whitespace();
+    for word in shown.split_whitespace().filter(|word| word.parse::<f64>().is_err()) {
+        assert!(words.any(|printed| printed == word), "no {word} in\n{printed}");
+    }
 }
 
 /// Clicks the link or button that the tutorial names in italics.
@@ -52,26 +62,21 @@ async fn the_tutorial_leads_to_the_slow_pod() {
         .await
         .unwrap();
 
+    let (arguments, shown) = commands.next().unwrap();
+    let load = shell(&format!("{arguments} --endpoint {}", node.otlp_grpc));
+    let mut load = Process::start("load", load, folder).await.unwrap();
+    let first_line = load.line(Duration::from_secs(120), |line| Some(line.to_owned()));
+    assert_shows(&first_line.await.unwrap(), shown);
+
     for (arguments, shown) in commands {
-        let address = match arguments.starts_with("load") {
-            true => format!("--endpoint {}", node.otlp_grpc),
-            false => format!("--url {url}"),
-        };
-        let output = shell(&format!("{arguments} {address}")).output().unwrap();
+        let output = shell(&format!("{arguments} --url {url}")).output().unwrap();
         let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert_eq!(
             output.status.code(),
             Some(i32::from(arguments == "changes")),
             "{printed}"
         );
-        // Numbers differ from run to run; all other words must come, in their order.
-        let mut words = printed.split_whitespace();
-        for word in shown.split_whitespace().filter(|word| word.parse::<f64>().is_err()) {
-            assert!(
-                words.any(|printed| printed == word),
-                "{arguments}: no {word} in\n{printed}"
-            );
-        }
+        assert_shows(&printed, shown);
     }
 
     let pod = TUTORIAL.split("on pod ").nth(1).unwrap().lines().next().unwrap();
@@ -90,4 +95,7 @@ async fn the_tutorial_leads_to_the_slow_pod() {
     let busiest = text_of(&browser, ".breakdown tbody tr", "payment-").await;
     assert!(busiest.starts_with(pod), "{busiest}");
     browser.end().await.unwrap();
+
+    load.signal(Signal::INT).unwrap();
+    assert!(load.wait_for_exit(Duration::from_secs(60)).await.unwrap().success());
 }

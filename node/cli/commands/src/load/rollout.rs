@@ -1,5 +1,5 @@
-//! `vivace load --rollout`, `--incident`, `--queues` and `--agents`: send the history of a scenario at once, and with `--duration` continue in
-//! real time.
+//! `vivace load --rollout`, `--incident`, `--queues` and `--agents`: send the history of a scenario at once, and with `--duration` or
+//! `--keep-sending` continue in real time.
 
 use std::ffi::OsStr;
 use std::ops::Range;
@@ -57,6 +57,9 @@ pub struct RolloutArgs {
     /// How long ago the new pods started, or the incident; --duration continues from now, in real time
     #[arg(long, requires = "scenario", default_value = "330s")]
     pub elapsed: Period,
+    /// After the history of --incident or --rollout, keep sending in real time until Ctrl+C
+    #[arg(long, requires = "scenario", conflicts_with = "duration")]
+    pub keep_sending: bool,
     /// Pod-template hashes in the names of the old and the new pods
     #[arg(long, requires = "rollout", num_args = 2, value_names = ["OLD", "NEW"])]
     pub hashes: Vec<String>,
@@ -115,20 +118,37 @@ async fn send_slices(
     tally: &Arc<Tally>,
 ) -> Report {
     let begun = Instant::now();
-    let (start, length) = (
-        unix_nanos().saturating_sub(past),
-        past.saturating_add(args.duration.map_or(0, nanos)),
-    );
-    for from in (0..length).step_by(SLICE_NANOS as usize) {
-        let to = length.min(from + SLICE_NANOS);
-        tokio::time::sleep(Duration::from_nanos((start + to).saturating_sub(unix_nanos()))).await;
-        let Some(templates) = record(start, from..to) else {
-            continue;
-        };
-        plan.until = LoadEnd::Spans(templates.spans());
-        if super::run(&plan, Arc::new(templates), tally).await.spans_failed > 0 {
-            break;
+    let start = unix_nanos().saturating_sub(past);
+    let keeps_sending = args.rollout.keep_sending;
+    let future = if keeps_sending {
+        u64::MAX
+    } else {
+        args.duration.map_or(0, nanos)
+    };
+    let length = past.saturating_add(future);
+    let sending = async {
+        for from in (0..length).step_by(SLICE_NANOS as usize) {
+            let to = length.min(from + SLICE_NANOS);
+            if keeps_sending && (from..to).contains(&past) {
+                eprintln!(
+                    "sent {} spans of history; sending in real time until Ctrl+C",
+                    tally.acknowledged()
+                );
+            }
+            tokio::time::sleep(Duration::from_nanos((start + to).saturating_sub(unix_nanos()))).await;
+            let Some(templates) = record(start, from..to) else {
+                continue;
+            };
+            plan.until = LoadEnd::Spans(templates.spans());
+            if super::run(&plan, Arc::new(templates), tally).await.spans_failed > 0 {
+                break;
+            }
         }
+    };
+    tokio::select! {
+        () = sending => {}
+        // Without `--keep-sending`, an interrupted run is incomplete, and the signal ends the process.
+        Ok(()) = tokio::signal::ctrl_c(), if keeps_sending => {}
     }
     tally.report(begun.elapsed(), cpu_time())
 }
