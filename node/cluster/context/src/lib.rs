@@ -6,6 +6,7 @@
 )]
 
 pub mod classification;
+pub mod cluster_clock;
 pub mod policies;
 pub mod redactors;
 pub mod reload;
@@ -25,6 +26,7 @@ use settings::links::LinkSettings;
 use settings::memory::Budgets;
 use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
 
+use crate::cluster_clock::ClusterClock;
 use crate::policies::LimitSources;
 use crate::redactors::Redactors;
 use crate::span_counters::{OwnMetrics, SpanCounters};
@@ -65,7 +67,9 @@ pub struct NodeContext {
     pub span_counters: Arc<SpanCounters>,
     pub tenancy: Arc<Tenancy>,
     pub access: Arc<Access>,
+    /// This machine's clock.
     pub clock: Arc<dyn Clock>,
+    pub cluster_clock: Arc<ClusterClock>,
     pub metrics: Arc<Metrics>,
     pub notices: Arc<Notices>,
     pub cpu: CpuPool,
@@ -125,6 +129,7 @@ impl NodeContext {
             span_counters,
             tenancy: Arc::new(Tenancy::new(&settings)),
             access: Arc::new(access),
+            cluster_clock: Arc::new(ClusterClock::new(Arc::clone(&clock))),
             clock,
             metrics,
             notices,

@@ -10,6 +10,7 @@ use process::clock::SystemClock;
 
 use crate::cluster::{LIVE, Member, Shape, start_with_clock, until};
 use crate::damaged_log::send_one;
+use crate::strict;
 
 const HOUR: i64 = 3_600 * 1_000_000_000;
 const YEAR: i64 = 365 * 24 * HOUR;
@@ -113,6 +114,16 @@ async fn wrong_clocks_stop_no_flush_and_delete_nothing() {
         until("each node with a wrong clock reports it", async || {
             members[wrong].status().await.contains("clock: ")
         })
+        .await;
+        until(
+            "each node with a wrong clock answers by the cluster's time",
+            async || {
+                let page = strict::get(format!("http://{}/api/status/ingest", members[wrong].http));
+                let page: serde_json::Value = page.await.unwrap().json().await.unwrap();
+                let now_nanos = page["now_unix_ms"].as_u64().unwrap() * 1_000_000;
+                now_nanos.abs_diff(SystemClock::new().unix_nanos()) < HOUR.unsigned_abs()
+            },
+        )
         .await;
     }
     assert!(spans_in_blocks(&members[0]) >= written, "nothing was deleted");

@@ -89,7 +89,7 @@ impl Api {
             limits: Arc::clone(&context.limits),
             context: context.clone(),
             redaction: Arc::clone(&context.redaction),
-            clock: Arc::clone(&context.clock),
+            clock: Arc::clone(&context.cluster_clock) as _,
             metrics: Arc::clone(&context.metrics),
             notices: Arc::clone(&context.notices),
             readiness,

@@ -13,6 +13,7 @@ use error_groups::History;
 use futures::future::BoxFuture;
 use incidents::warnings::{self, FilterCheck, KnownService};
 use incidents::{Detected, ErrorTables, Host, Listing, Notifier, Policy, ROUND, Sender};
+use model::Clock as _;
 use model::{TenantId, TraceId};
 use query::reason::Code;
 use root_causes::{Question, REQUESTS_MAX, Watch};
@@ -306,7 +307,7 @@ impl Host for Reader {
                 compared: Question {
                     search: None,
                     start_unix_nanos: None,
-                    end_unix_nanos: self.node_context.clock.unix_nanos(),
+                    end_unix_nanos: self.node_context.cluster_clock.unix_nanos(),
                     ago: None,
                 },
                 thresholds: Default::default(),
@@ -327,7 +328,7 @@ impl Host for Reader {
         tenant: &'a TenantId,
         within: Duration,
     ) -> BoxFuture<'a, anyhow::Result<BTreeSet<KnownService>>> {
-        let now = self.node_context.clock.unix_nanos();
+        let now = self.node_context.cluster_clock.unix_nanos();
         let step_nanos = within.as_secs() * SECOND;
         let steps = ExactSteps {
             start_unix_nanos: now.saturating_sub(step_nanos),

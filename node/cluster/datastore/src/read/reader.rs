@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
 use lifecycle::{ErasureStatus, Erasures};
+use model::Clock as _;
 use model::TenantId;
 use parking_lot::Mutex;
 use query::answer::Order;
@@ -122,7 +123,7 @@ impl Reader {
             backoff: storage.stored.backoff.clone(),
             incidents: Monitor::new(
                 Files::new(stored.blocks.store().clone()),
-                Arc::clone(&node_context.clock),
+                Arc::clone(&node_context.cluster_clock) as _,
             ),
             erasures: Arc::clone(&node_context.erasures),
             retentions: Arc::clone(&storage.retentions),
@@ -247,7 +248,7 @@ impl Reader {
         let mut page = RankedPage::search(&snapshots, &query.plan, &context, observer).await?;
         drop(snapshots);
         for (at, (tenant, mut traces)) in query.tenants.iter().zip(outside).enumerate() {
-            let earlier = query.plan.still_running(self.node_context.clock.unix_nanos());
+            let earlier = query.plan.still_running(self.node_context.cluster_clock.unix_nanos());
             if let Some(earlier) = earlier.filter(|_| !is_cut && page.has_room_for_earlier()).map(Arc::new) {
                 let snapshot = snapshot
                     .step(tenant, &RemotePlan::Search(Arc::clone(&earlier)), &context)

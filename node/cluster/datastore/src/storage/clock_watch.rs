@@ -1,6 +1,6 @@
 //! Clock fault detection: compares this machine's clock with the ring's time.
 //!
-//! Owns [`ClockWatch`], which runs on every node: credentials are validated against the ring's time while the local
+//! Owns [`ClockWatch`], which runs on every node: credentials and queries use the ring's time while the local
 //! clock is wrong, and a node with a wrong clock may become the ring's leader, which runs retention. [`Safeguards`]
 //! prevents deletion by age meanwhile.
 //!
@@ -79,16 +79,23 @@ impl ClockWatch {
     fn check(&mut self) {
         let (clock, now) = (&self.context.clock, self.catalog.now());
         let is_advancing = self.seen.is_advancing(now.unix_nanos, clock.monotonic());
-        // A ring time ahead of this clock cannot be stale.
-        if !is_advancing && now.unix_nanos <= clock.unix_nanos() {
-            return;
-        }
-        let fault = self.safeguards.clock_fault(now);
         // The ring's time does not advance between commands or without a leader, so add the time since it last did.
         let elapsed = clock.monotonic().saturating_sub(self.seen.since).as_nanos();
         let ring = now
             .unix_nanos
             .saturating_add(u64::try_from(elapsed).unwrap_or_default());
+        // A node without peers has no other clock to compare with.
+        let is_far_off = Duration::from_nanos(ring.abs_diff(clock.unix_nanos())) > STEP_MAX
+            && self.context.settings.listen.peer.is_some();
+        // While the ring has no leader, a correction stays as it is.
+        if is_advancing || !is_far_off {
+            self.context.cluster_clock.correct(is_far_off.then_some(ring));
+        }
+        // A ring time ahead of this clock cannot be stale.
+        if !is_advancing && now.unix_nanos <= clock.unix_nanos() {
+            return;
+        }
+        let fault = self.safeguards.clock_fault(now);
         self.context.access.correct_clock(fault.is_some().then_some(ring));
         self.metrics
             .has_clock_fault
