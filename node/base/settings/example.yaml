@@ -94,6 +94,7 @@ tenancy:
 #       audiences: [vivace] # one of these must be in the claim "aud"
 #       # jwks_url: https://sso.example.com/keys # the keys, without discovery
 #       # ca_file: /sso/ca.crt # the CA of the issuer's certificate; absent: the system's CAs
+#       # trust_emails: true # grants by email also apply to tokens without the claim "email_verified"; only if users cannot choose their address
 #       # token_header: x-id-token # a header to use instead of Authorization, as from Grafana with "Forward OAuth Identity"
 #       sign_in: # people sign in to the web UI with this issuer; the redirect URI is the UI's address
 #         client_id: vivace # one of the audiences
