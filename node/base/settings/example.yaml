@@ -186,7 +186,7 @@ limits:
     # keep_percent: 1 # and this percentage of all others; without either, nothing is thinned
     # erase: ['{ span.db.password != nil }'] # traces that are deleted at once, regardless of age
     # redact: [{named: card-numbers}, {attribute: user.email, with: drop}] # applied before a span is stored
-    # redact_disabled: [url-credentials] # default rules that are switched off; the other is header-credentials
+    # redact_disabled: [url-credentials] # default rules that are switched off; see docs/operate/redaction.md
     # prices: [{model: 'my-model*', input: 2.5, output: 10, cached_input: 1.25, cache_write: 3}] # of a million tokens, for llm:cost
     # classification: {health_checks: ['GET /status'], failure_codes: [429]} # overrides of what counts as a request or a failure
     queries_concurrent_max: 20 # per node

@@ -9,7 +9,7 @@ pub(crate) fn note(translator: &mut Translator) {
     let differences = [
         (
             true,
-            "credentials in headers and URLs are redacted before a span is stored; limits.defaults.redact_disabled keeps them",
+            "credentials in spans are redacted before a span is stored; limits.defaults.redact_disabled keeps them",
         ),
         (
             true,
