@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use prost::Message as _;
-use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, USER_AGENT};
 use serde_json::Value;
 
 /// The type that a client expects at one position in a JSON body.
@@ -224,14 +224,17 @@ pub async fn send(request: reqwest::RequestBuilder) -> reqwest::Result<reqwest::
     let (client, request) = request.build_split();
     let request = request?;
     let path = request.url().path().to_owned();
-    let wants_all_fields = request.headers().contains_key("x-vivace-fields");
+    // The shapes are those of the older data sources, which do not name themselves in their user agent.
+    let agent = request.headers().get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+    let takes_newer_fields =
+        request.headers().contains_key("x-vivace-fields") || agent.is_some_and(|agent| agent.contains(" tempo/"));
     let response = client.execute(request).await?;
     let (status, headers) = (response.status(), response.headers().clone());
     let body = response.bytes().await?;
     let content_type = headers
         .get(CONTENT_TYPE)
         .and_then(|content_type| content_type.to_str().ok());
-    let is_plain = !headers.contains_key(CONTENT_ENCODING) && !wants_all_fields;
+    let is_plain = !headers.contains_key(CONTENT_ENCODING) && !takes_newer_fields;
     if status.is_success() && is_plain {
         let found = faults(&path, content_type.unwrap_or_default(), &body);
         assert!(

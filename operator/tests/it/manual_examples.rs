@@ -13,11 +13,13 @@ static CODE_BLOCK: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?ms)^ *```(\
 /// A query starts with a brace and a space. It stands in backticks, in the quotes of a shell or of YAML, or on a line of its own.
 static QUERY: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"(?m)`(\(?\{ [^`\n]*)`|['=](\(?\{ [^'\n]*)'|^(\(?\{ .*)$").unwrap());
+/// An ellipsis, `FILTER` or a single letter in braces stands for a part that the reader fills in.
+static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"…|FILTER|\{ \w \}").unwrap());
 
 /// These pages show queries that are refused, and settings of earlier versions.
 const NOT_CHECKED: [&str; 3] = ["development", "upgrade", "tempo-compatibility.md"];
-/// Top-level keys of an OpenTelemetry Collector's configuration, which shares the section `receivers` with a node's settings.
-const COLLECTOR_SECTIONS: [&str; 3] = ["exporters", "processors", "service"];
+/// Top-level keys of the Collector's and of Tempo's configuration, which share the names of some sections with a node's settings.
+const FOREIGN_SECTIONS: [&str; 4] = ["exporters", "processors", "service", "distributor"];
 
 fn pages(path: &Path) -> Vec<PathBuf> {
     if NOT_CHECKED.iter().any(|name| path.ends_with(name)) {
@@ -94,7 +96,7 @@ fn check_yaml(text: &str) -> Result<(), String> {
         if document["spec"].is_object() && is_ours {
             check_resource(&document)?;
         } else if keys.iter().any(|key| is_section(key))
-            && !COLLECTOR_SECTIONS.iter().any(|key| document.get(key).is_some())
+            && !FOREIGN_SECTIONS.iter().any(|key| document.get(key).is_some())
         {
             // An example is a part of a file, so only its keys and the types of its values are checked.
             serde_json::from_value::<NodeSettings>(document).map_err(|error| error.to_string())?;
@@ -117,9 +119,9 @@ fn traceql_examples_are_valid() {
         let found = QUERY
             .captures_iter(page)
             .filter_map(|found| found.iter().skip(1).flatten().next());
-        // A table escapes the pipe. An ellipsis or `FILTER` stands for a part that the reader fills in.
+        // A table escapes the pipe.
         let queries = found.map(|query| query.as_str().replace(r"\|", "|"));
-        let whole = queries.filter(|query| !query.contains('…') && !query.contains("FILTER"));
+        let whole = queries.filter(|query| !PLACEHOLDER.is_match(query));
         Vec::from_iter(whole.map(|text| {
             query::parse(&text)
                 .map(drop)

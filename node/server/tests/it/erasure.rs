@@ -56,7 +56,7 @@ async fn an_erasure_that_loses_its_rule_shows_nothing_until_it_is_written_again_
     let folder = tempfile::tempdir().unwrap();
     let metrics = "span_metrics: {interval: 1s, defaults: {processors: [span-metrics]}}";
     let with_entry = |entry: &str| format!("{metrics}\nlimits: {{tenants: {{single-tenant: {entry}}}}}");
-    let with_rule = with_entry(r#"{erase: ['{ span.db.password = "hunter2" }']}"#);
+    let with_rule = with_entry(r#"{erase: ['{ name = "login hunter2" }']}"#);
     let node = start_with(folder.path(), &with_rule).await;
     post(&node, "/v1/traces", &[leaking(1), span(2, 1, now_unix_nanos())]).await;
     until("the erasure is stored", async || {

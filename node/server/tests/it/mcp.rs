@@ -280,9 +280,13 @@ async fn tool_arguments_reach_the_querier() {
     };
     let window = json!({"query": "{ status = error }", "start": "1970-01-01T00:01:40Z", "end": "200"});
     let (found, failed) = tool(&server, "traceql-search", window).await;
+    let hint = "hint: searched the 1m40s from 1970-01-01T00:01:40Z to 1970-01-01T00:03:20Z";
     assert_eq!(
-        (found.as_str(), failed),
-        ("{\"metrics\":{}}\nincomplete: block 1: away", false)
+        (found, failed),
+        (
+            format!("{{\"metrics\":{{}}}}\nincomplete: block 1: away\n{hint}"),
+            false
+        )
     );
     {
         let received = server.script.searches.lock();

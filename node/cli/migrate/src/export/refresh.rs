@@ -77,7 +77,8 @@ impl Export {
             let mut is_current = !file.has_aged(&arrivals);
             if file.may_be_stale(&arrivals, is_by_trace) {
                 let own = file.earlier_traces.clone();
-                let earlier = complete_from..file.start;
+                // A search includes its end, so the previous file also has the traces that start on the hour.
+                let earlier = complete_from..file.start + u64::from(complete_from < file.start);
                 let is_elsewhere = |id: &str, start: Option<u64>| {
                     !own.contains(id) && (displaced.contains(id) || start.is_some_and(|start| earlier.contains(&start)))
                 };

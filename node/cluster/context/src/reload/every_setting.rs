@@ -44,7 +44,7 @@ fn values(schema: &Value, root: &Value) -> Vec<Value> {
         return values(items, root).into_iter().map(|item| json!([item])).collect();
     }
     let of_any_type = json!([
-        true, false, 7, "7s", "7MiB", "127.0.0.1:7", {}, {"model": "m", "input": 1, "output": 1},
+        true, false, 7, "7s", "7MiB", "127.0.0.1:7", "2027-01-01T00:00:00Z", {}, {"model": "m", "input": 1, "output": 1},
         {"name": "n", "match": {"name": "n"}, "set": {"failed": true}},
     ]);
     let listed = schema["enum"].as_array().or(of_any_type.as_array());

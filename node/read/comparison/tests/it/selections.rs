@@ -94,18 +94,19 @@ fn an_arbitrary_selection_is_not_different() {
 
 #[test]
 fn a_sampler_neither_invents_nor_hides_a_correlation() {
-    // Of 17 failed requests one is of the tier gold, and the sampler has kept them all. It has kept as many successes of each tier.
-    for (gold_weight, free_weight, named) in [
-        (1, 16, None),
-        (4, 64, None),
-        (1, 1, Some("free")),
-        (16, 1, Some("free")),
+    // One of 17 failed requests is of the tier gold, and the sampler has kept all failed requests.
+    for (gold_of_17_successes, gold_weight, free_weight, named) in [
+        (16, 1, 1, Some("free")),
+        (16, 1, 256, None),
+        (16, 4, 1024, None),
+        (1, 1, 1, None),
+        (1, 256, 1, Some("free")),
     ] {
         let requests = each_second(0..1_700, |second| {
-            let outcome = match (second % 10, second % 170) {
+            let outcome = match (second % 10, second % 17) {
                 (0, 0) => "tier=gold !".to_owned(),
                 (0, _) => "tier=free !".to_owned(),
-                (1..5, _) => format!("tier=gold weight={gold_weight}"),
+                (_, place) if place < gold_of_17_successes => format!("tier=gold weight={gold_weight}"),
                 _ => format!("tier=free weight={free_weight}"),
             };
             format!("1 0 shop/1/a server pay 0 10 {outcome}")
@@ -119,7 +120,7 @@ fn a_sampler_neither_invents_nor_hides_a_correlation() {
         assert_eq!(
             of_tier.map(|finding| &*finding.detail),
             named,
-            "{gold_weight} and {free_weight}"
+            "{gold_of_17_successes} of 17, with the weights {gold_weight} and {free_weight}"
         );
     }
 }
