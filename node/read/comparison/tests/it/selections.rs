@@ -96,11 +96,11 @@ fn an_arbitrary_selection_is_not_different() {
 fn a_sampler_neither_invents_nor_hides_a_correlation() {
     // One of 17 failed requests is of the tier gold, and the sampler has kept all failed requests.
     for (gold_of_17_successes, gold_weight, free_weight, named) in [
-        (16, 1, 1, Some("free")),
+        (16, 1, 1, Some(r#""free""#)),
         (16, 1, 256, None),
         (16, 4, 1024, None),
         (1, 1, 1, None),
-        (1, 256, 1, Some("free")),
+        (1, 256, 1, Some(r#""free""#)),
     ] {
         let requests = each_second(0..1_700, |second| {
             let outcome = match (second % 10, second % 17) {

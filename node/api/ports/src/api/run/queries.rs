@@ -106,7 +106,10 @@ impl Api {
         }
         let window = plan.request().window;
         let start = window.start_unix_nanos;
-        let end = window.end_unix_nanos.min(self.clock.unix_nanos().max(start));
+        // An end that was only rounded up stays, so that `since=1h` reads as 1h and not as 59m59s.
+        let now = self.clock.unix_nanos().max(start);
+        let is_open_ended = window.end_unix_nanos > now.saturating_add(60_000_000_000);
+        let end = if is_open_ended { now } else { window.end_unix_nanos };
         let time = |unix_nanos: u64| Timestamp::from_nanosecond(unix_nanos.into()).unwrap_or(Timestamp::MAX);
         let length = Period::secs((end - start).div_ceil(1_000_000) / 1_000);
         let mut advice = format!("searched the {length} from {:.0} to {:.0}", time(start), time(end));
