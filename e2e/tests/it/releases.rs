@@ -12,7 +12,9 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use vivace_e2e::client::Tempo;
 use vivace_e2e::process::Scratch;
-use vivace_e2e::releases::{BACKUP, BUCKET, Feature, Member, Place, Release, archives, member_name, settled_status};
+use vivace_e2e::releases::{
+    BACKUP, BUCKET, FAILING, Feature, Member, Place, Release, archives, member_name, settled_status,
+};
 
 use self::contents::{assert_contents, assert_policies};
 use crate::cluster::upgrade::FORMER_LEVEL;
@@ -104,6 +106,32 @@ async fn a_dead_member_holds_the_feature_level_back_until_it_is_removed() {
     })
     .await;
     assert_contents(&release, &members[1], ALL_PLACES).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_by_error_groups_deletes_nothing_in_a_cluster_of_0_6() {
+    let (_scratch, release) = unpack(&archives().join("0.6.0-0b3eb6f2.tar.zst"), "grouping");
+    let erasing = |queries: Value| {
+        let mut settings = release.settings();
+        settings["cluster"] = json!({"rebuild": true});
+        settings["retention"] = json!({"interval": "1s"});
+        settings["limits"]["tenants"] = release.manifest.tenants.clone();
+        settings["limits"]["tenants"][FAILING]["erase"] = queries;
+        settings
+    };
+    let settings = erasing(json!(["{ span:errorOrigin != nil }"]));
+    let mut member = start(&release, &binary(), "rebuilt", settings).await;
+    let node = Tempo::new(&member.node.http_url(), None).unwrap();
+    eventually("a paused erasure, and its notice", 30, async || {
+        let page = node.get("/status", "text/plain").await.unwrap().text().await.unwrap();
+        page.contains("limits.tenants.failing.erase[0] are paused")
+            && page.contains("tenant failing: a query is paused")
+    })
+    .await;
+    member.node.process.kill().await.unwrap();
+
+    let member = start(&release, &binary(), "rebuilt", erasing(json!([]))).await;
+    assert_contents(&release, &member, &[Place::Blocks]).await;
 }
 
 /// Reserves the addresses on which a fixture's members listen, also against other processes.

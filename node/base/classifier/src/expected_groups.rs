@@ -1,11 +1,13 @@
 //! Applies the rules that name error groups. A span's group follows from the verdicts of its trace, so they come after all others.
+//!
+//! An id does not tell its version, so a rule applies to a group of that id in any version of the grouping.
 
-use fingerprint::{ErrorGroup, ErrorTexts};
+use fingerprint::{ErrorGroup, ErrorTexts, GroupingVersion};
 use hashbrown::HashMap;
 
 use crate::Classifier;
 use crate::origins::{Outcome, Reason, attribute_errors};
-use crate::rule_table::members;
+use crate::rule_table::{RuleSet, members};
 use crate::span::Span;
 use crate::span_texts::{SpanTexts, TextPass};
 use crate::verdict::{Peer, Role, Verdict};
@@ -33,6 +35,26 @@ impl Classifier {
         let count = spans.len();
         let mut read = |text: &mut TextPass<'_>| read(self, spans, text);
         let texts = SpanTexts::read(ErrorTexts::sources(), count, wanted.iter().copied(), &mut read)?;
+        let by_version = GroupingVersion::ALL
+            .map(|version| self.expecting_rules(spans, &verdicts, &wanted, &texts, version, &rules_of));
+        for (position, at) in wanted.into_iter().enumerate() {
+            if let Some(rule) = by_version.iter().filter_map(|rules| rules[position]).min() {
+                self.apply_failed(rule, &mut spans[at]);
+            }
+        }
+        Ok(())
+    }
+
+    /// For each of the `wanted` spans: the rule that names its group in one version.
+    fn expecting_rules(
+        &self,
+        spans: &[Span],
+        verdicts: &[Verdict],
+        wanted: &[usize],
+        texts: &SpanTexts<7>,
+        version: GroupingVersion,
+        rules_of: &impl Fn(&Span) -> RuleSet,
+    ) -> Vec<Option<usize>> {
         let mut errors = HashMap::new();
         let mut outcomes = Vec::from_iter(verdicts.iter().enumerate().map(|(at, verdict)| {
             let parent = spans[at].parent;
@@ -43,9 +65,12 @@ impl Classifier {
                 ..Outcome::of(verdict)
             }
         }));
-        for &at in &wanted {
+        for &at in wanted {
             let describe = |texts: [&str; 7]| {
-                let texts = ErrorTexts::new(texts);
+                let texts = ErrorTexts {
+                    version,
+                    ..ErrorTexts::new(texts)
+                };
                 (
                     fingerprint::shown(&texts.fingerprint()).into_owned(),
                     Reason::of(&texts),
@@ -64,7 +89,7 @@ impl Classifier {
             let (error, reason) = &errors[&texts.of(described_by as usize)];
             let ids = self.group_ids(&spans[at], &verdicts[at], error, reason.is_some());
             let names_group = |rule: &usize| {
-                let mut groups = rules.table().rules[*rule].conditions.groups.iter();
+                let mut groups = self.rules.table().rules[*rule].conditions.groups.iter();
                 groups.any(|group| u64::from_str_radix(group, 16).is_ok_and(|id| ids.contains(&id)))
             };
             expected.extend(
@@ -73,12 +98,8 @@ impl Classifier {
                     .map(|rule| (described_by, rule)),
             );
         }
-        for at in wanted {
-            if let Some(rule) = expected.get(&attributions[at].described_by) {
-                self.apply_failed(*rule, &mut spans[at]);
-            }
-        }
-        Ok(())
+        let rule_of = |at: &usize| expected.get(&attributions[*at].described_by).copied();
+        wanted.iter().map(rule_of).collect()
     }
 
     /// The span's group for a reader who sees its callee, and for one who does not.

@@ -15,7 +15,7 @@
 //!   to the segment of their application (`sidecars`).
 //! - The time is linear in the number of spans.
 //!
-//! A change to any verdict raises `rules::VERSION`, and one to the groups of errors `rules::GROUPING`. docs/query/classification.md has the rules for users.
+//! A change to any verdict raises `rules::VERSION`, and one to the groups of errors `fingerprint::GroupingVersion`. docs/query/classification.md has the rules for users.
 
 mod attributes;
 mod calls;

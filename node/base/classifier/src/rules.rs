@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use conventions::StatusCode;
+use fingerprint::GroupingVersion;
 use model::TenantId;
 use model::key_pattern::KeyPattern;
 
@@ -13,8 +14,7 @@ use crate::rule_table::{RuleTable, matches_any, patterns};
 
 /// The version of the built-in rules.
 const VERSION: u64 = 4;
-/// The version of the groups of errors.
-const GROUPING: u64 = 1;
+const GROUPING: u64 = GroupingVersion::NEWEST as u64;
 
 static BUILT_IN: LazyLock<Rules> = LazyLock::new(|| Rules::new(&Overrides::default()));
 
@@ -26,17 +26,22 @@ impl RulesId {
     /// The rules of counts in format 1, or a mixture of several.
     pub const OTHER: Self = Self(1);
 
-    /// The id that counts name: it also tells how errors were grouped. Counts with the rules' own id have an earlier grouping.
+    /// The id that counts name: it also tells how errors were grouped. It is the rules' own id plus the version of the grouping.
     #[must_use]
     pub fn with_grouping(self) -> Self {
         Self(self.0.wrapping_add(GROUPING))
     }
 
-    /// The id of the sum of two counts.
+    /// Whether counts with this id were made by `rules`, with today's grouping of errors or an earlier one.
+    pub fn is_of_any_grouping(self, rules: Self) -> bool {
+        self.0.wrapping_sub(rules.0) <= GROUPING
+    }
+
+    /// The id of the sum of two counts. Of two groupings it names the earlier.
     #[must_use]
     pub fn mixed_with(self, other: Self) -> Self {
         match [self, other] {
-            [one, other] | [other, one] if one == other || one.with_grouping() == other => one,
+            [one, other] | [other, one] if other.is_of_any_grouping(one) => one,
             _ => Self::OTHER,
         }
     }

@@ -201,7 +201,8 @@ impl Plan {
 
     /// Whether tables that name `stored` have what these rules would count. The grouping matters only to errors.
     pub fn accepts(&self, stored: RulesId, rules: RulesId) -> bool {
-        stored == rules.with_grouping() || (stored == rules && !self.breakdowns.contains(&Breakdown::Errors))
+        stored == rules.with_grouping()
+            || (stored.is_of_any_grouping(rules) && !self.breakdowns.contains(&Breakdown::Errors))
     }
 
     pub fn needs_details(&self) -> bool {

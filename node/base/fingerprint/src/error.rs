@@ -2,12 +2,11 @@
 
 use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATUS};
 
-use crate::message::{MESSAGE_BYTES_MAX, masked_message, without_colours};
+use crate::error_type::{TYPE_BYTES_MAX, masked_type_in};
+use crate::message::{MESSAGE_BYTES_MAX, masked_after, message_chars_max, without_colours};
 use crate::stack_trace::{Digest, STACK_TRACE};
-use crate::{Source, beginning};
+use crate::{GroupingVersion, Source, beginning};
 
-const MESSAGE_CHARS_MAX: usize = 200;
-const TYPE_BYTES_MAX: usize = 256;
 /// Words that say only that something has failed.
 const FILLERS: [&str; 23] = [
     "a",
@@ -75,6 +74,8 @@ pub struct ErrorTexts<'a> {
     pub error_message: &'a str,
     /// The [extract](Source::extract) of the stack trace.
     pub stack_trace: &'a str,
+    /// The newest by default.
+    pub version: GroupingVersion,
 }
 
 impl<'a> ErrorTexts<'a> {
@@ -110,6 +111,7 @@ impl<'a> ErrorTexts<'a> {
             status_message,
             error_message,
             stack_trace,
+            version: GroupingVersion::NEWEST,
         }
     }
 
@@ -120,7 +122,7 @@ impl<'a> ErrorTexts<'a> {
 
     /// Whether the texts say more than a response's status does.
     pub fn tells_reason(&self) -> bool {
-        let has_type = Words::of(self.class()).informative > 0;
+        let has_type = Words::of(beginning(self.class(), TYPE_BYTES_MAX)).informative > 0;
         self.is_thrown() || has_type || Words::of(self.message()).informative > 0
     }
 
@@ -129,7 +131,7 @@ impl<'a> ErrorTexts<'a> {
         let mut text = self.headline();
         let Digest { function, cause } = Digest::read(self.stack_trace);
         let (class, message) = cause.split_once(':').unwrap_or((cause, ""));
-        let message = masked_message(message, MESSAGE_CHARS_MAX);
+        let message = self.masked(message);
         // A wrapper that quotes its cause may have been cut short, or may mask it in another way.
         let is_quoted = || message.is_empty() || self.message().contains(cause[class.len() + 1..].trim());
         let is_told = match message.as_str() {
@@ -137,10 +139,11 @@ impl<'a> ErrorTexts<'a> {
             message => text.contains(message) || (is_quoted() && text.contains(beginning(message, 40))),
         };
         if !is_told {
-            text = format!(
-                "{text}; caused by {}",
-                joined(beginning(class, TYPE_BYTES_MAX), &message)
-            );
+            let class = match self.version {
+                GroupingVersion::V1 => beginning(class, TYPE_BYTES_MAX),
+                version => &masked_type_in(class, version),
+            };
+            text = format!("{text}; caused by {}", joined(class, &message));
         }
         let is_bare = BARE_NULL_POINTERS.iter().any(|message| text.contains(message))
             || BARE_TYPES.iter().any(|class| text.ends_with(class));
@@ -160,18 +163,21 @@ impl<'a> ErrorTexts<'a> {
             && self.http_status.parse().is_ok_and(|code: u16| code >= 400);
         let class = match is_http_error {
             true => format!("HTTP {}", self.http_status),
-            false => without_colours(class),
+            false => masked_type_in(class, self.version),
         };
-        let message = masked_message(without_type(self.message(), &class), MESSAGE_CHARS_MAX);
+        let message = self.masked(without_type(self.message(), &class));
         joined(&class, &message)
     }
 
+    fn masked(&self, message: &str) -> String {
+        masked_after("", message, message_chars_max(self.version), self.version)
+    }
+
     fn class(&self) -> &'a str {
-        let class = match self.exception_type {
+        match self.exception_type {
             "" => self.error_type,
             thrown => thrown,
-        };
-        beginning(class, TYPE_BYTES_MAX)
+        }
     }
 
     fn message(&self) -> &'a str {
@@ -194,6 +200,7 @@ fn without_type<'m>(message: &'m str, class: &str) -> &'m str {
     after(class).or_else(|| after(short)).unwrap_or(message)
 }
 
+#[derive(Default)]
 struct Words {
     informative: usize,
     fillers: usize,
@@ -206,11 +213,14 @@ impl Words {
         // Codes such as `40P01` are no words.
         let words = plain.split(|c: char| !c.is_alphanumeric());
         let words = words.filter(|word| !word.is_ascii() || word.starts_with(char::is_alphabetic));
-        let fillers = words.clone().filter(is_filler).count();
-        Self {
-            informative: words.count() - fillers,
-            fillers,
+        let mut counts = Self::default();
+        for word in words {
+            match is_filler(&word) {
+                true => counts.fillers += 1,
+                false => counts.informative += 1,
+            }
         }
+        counts
     }
 }
 

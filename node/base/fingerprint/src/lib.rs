@@ -7,28 +7,36 @@
 //! Invariants:
 //! - A fingerprint depends only on the texts of one span. Nothing is learned from earlier ones, and no file or line of a stack trace
 //!   is read, so every node and every release of an application gives the same.
-//! - Only the beginning of a long message or statement is read, in one pass.
+//! - Only the beginning of a long message or statement is read.
+//! - The texts of errors change only with their [`GroupingVersion`]. `scoring/run` scores each version on real exceptions.
 //!
 //! Out of scope: the span whose texts stand for a request or a call (`classifier`).
 
+mod addresses;
 mod document;
 mod error;
+mod error_type;
 mod key_value;
+mod labels;
 mod lexer;
 mod message;
+mod quotation;
 mod sql;
 mod stack_trace;
 mod statement;
 mod summary;
+mod version;
 mod words;
 mod writer;
 
 use std::borrow::Cow;
 
 pub use error::{ErrorGroup, ErrorTexts, is_informative, most_informative};
+pub use error_type::masked_type;
 pub use message::masked_message;
 pub use stack_trace::STACK_TRACE;
 pub use statement::StatementTexts;
+pub use version::GroupingVersion;
 
 const SHOWN_BYTES_MAX: usize = 2000;
 /// No fingerprint depends on the bytes of a message or a statement beyond these.

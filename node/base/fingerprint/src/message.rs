@@ -3,83 +3,31 @@
 //! A value stays if the words before it say that it names the kind of the error, like the status in `status code 503` or the name
 //! in `constraint "login_key"`.
 
+use std::borrow::Cow;
+
+use crate::GroupingVersion::{self, V1, V2};
+use crate::addresses::with_ipv4_only;
 use crate::beginning;
+use crate::labels::Before;
+use crate::quotation::{Content, Quotation};
 use crate::summary::summary;
-use crate::words::{has_digit, is_random};
+use crate::words::{HASH_BYTES_MIN, has_digit, is_exception_name, is_hash, is_random, is_word_char};
 
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2048;
-const MASK: &str = "#";
+pub(crate) const MASK: &str = "#";
 const ESCAPE: char = '\x1b';
-const QUOTES: [(char, char); 6] = [
-    ('"', '"'),
-    ('\'', '\''),
-    ('“', '”'),
-    ('‘', '’'),
-    ('«', '»'),
-    ('「', '」'),
-];
-/// A text in quotes or after `=` that follows one of these is a name in the code or the schema, or a message itself.
-const NAME_LABELS: [&str; 28] = [
-    "constraint",
-    "relation",
-    "column",
-    "table",
-    "index",
-    "for key",
-    "field",
-    "attribute",
-    "property",
-    "reading",
-    "setting",
-    "module",
-    "named",
-    "function",
-    "method",
-    "argument",
-    "parameter",
-    "class",
-    "type",
-    "error",
-    "errno",
-    "code",
-    "status",
-    "reason",
-    "message",
-    "details",
-    "desc",
-    "\"path",
-];
-/// Runtimes and validators quote code after one of these, or before one of the next.
-const BEFORE_CODE: [&str; 10] = [
-    "invoke",
-    "because",
-    "return value of",
-    "variable",
-    "array key",
-    "import name",
-    "undefined constant",
-    "index #, name",
-    "validation for",
-    "failed on the",
-];
-const AFTER_CODE: [&str; 7] = [
-    " is not defined",
-    " is undefined",
-    " is required",
-    " is a required",
-    " as it is ",
-    " object has ",
-    " object is ",
-];
-const PYTHON_TYPES: [&str; 9] = [
-    "NoneType", "str", "int", "float", "bool", "bytes", "list", "tuple", "dict",
-];
-/// Java leaves the values after these without quotes.
+/// A quotation that lies within so many others is masked whole.
+const DEPTH_MAX: usize = 6;
+/// Java leaves the values after these without quotes, also if they have spaces.
 const VALUE_LABELS: [&str; 2] = ["UUID string", "enum constant"];
+/// SQL Server leaves the values after this without quotes.
+const DUPLICATE_KEY: &str = "key value is (";
 /// A number from 400 to 599 after one of these is an HTTP status.
 const STATUS_LABELS: [&str; 6] = ["status", "code", "http", "error", "returned", "response"];
 /// Any short code after one of these names the error.
 const CODE_LABELS: [&str; 6] = ["sqlstate", "errno", "error code", "exit code", "exit status", "(code"];
+/// So does the value of one of these keys.
+const CODE_KEYS: [&str; 4] = ["code", "error_code", "errorCode", "errcode"];
 const CODE_BYTES_MAX: usize = 5;
 /// The unit of a number depends on its size.
 const UNITS: [&str; 16] = [
@@ -90,16 +38,49 @@ const DATE_WORDS: [&str; 19] = [
     "Oct", "Nov", "Dec",
 ];
 const TOP_LEVEL_DOMAINS: [&str; 4] = [".com", ".net", ".org", ".io"];
+const PRIVATE_DOMAINS: [&str; 4] = [".internal", ".local", ".svc", ".example"];
 
 /// The first characters of a message's summary, with `#` for each value or list of values.
 pub fn masked_message(message: &str, chars_max: usize) -> String {
-    let mut masker = Masker::default();
-    masker.add(&summary(&without_colours(beginning(message, MESSAGE_BYTES_MAX))));
-    masker.out.trim_end().chars().take(chars_max).collect()
+    masked_after("", message, chars_max, GroupingVersion::NEWEST)
+}
+
+/// The length of a masked message in a fingerprint. Wrappers put the reason last, often after more than 200 characters.
+pub(crate) fn message_chars_max(version: GroupingVersion) -> usize {
+    if version == V1 { 200 } else { 400 }
+}
+
+/// [`masked_message`] for a message that continues a text which is masked already.
+pub(crate) fn masked_after(masked: &str, message: &str, chars_max: usize, version: GroupingVersion) -> String {
+    let plain = without_colours(beginning(message, MESSAGE_BYTES_MAX));
+    let summary = summary(&plain, version);
+    let mut masker = Masker {
+        out: String::with_capacity(masked.len() + summary.len() + 1),
+        version,
+        depth: 0,
+        quoted_from: 0,
+    };
+    masker.out.push_str(masked);
+    if plain.starts_with(char::is_whitespace) {
+        masker.add_char(' ');
+    }
+    match version {
+        V1 => masker.add(&summary),
+        V2 => masker.add(&with_ipv4_only(&summary)),
+    }
+    let mut out = masker.out;
+    out.truncate(out.trim_end().len());
+    if out.len() > chars_max {
+        out.truncate(out.char_indices().nth(chars_max).map_or(out.len(), |(at, _)| at));
+    }
+    out
 }
 
 /// The text without the escape sequences of terminals.
-pub(crate) fn without_colours(text: &str) -> String {
+pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
+    if !text.contains(ESCAPE) {
+        return text.into();
+    }
     let mut pieces = text.split(ESCAPE);
     let mut plain = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
@@ -108,12 +89,7 @@ pub(crate) fn without_colours(text: &str) -> String {
             .and_then(|sequence| sequence.split_once(|c| ('@'..='~').contains(&c)));
         plain.push_str(after_sequence.map_or(piece, |(_, rest)| rest));
     }
-    plain
-}
-
-/// The scripts from Thai on, such as Chinese, have no spaces between their words and a number.
-fn is_word_char(c: char) -> bool {
-    c.is_alphanumeric() && c < '\u{0E00}'
+    plain.into()
 }
 
 fn is_token_char(c: char) -> bool {
@@ -137,12 +113,13 @@ fn is_path(token: &str) -> bool {
 }
 
 /// Whether the token is an e-mail address, a host, or a file before its line number.
-fn is_address(token: &str, after: &str) -> bool {
+fn is_address(token: &str, after: &str, version: GroupingVersion) -> bool {
     let has_port = after
         .strip_prefix(':')
         .is_some_and(|port| port.starts_with(|c: char| c.is_ascii_digit()));
-    let has_domain = TOP_LEVEL_DOMAINS.iter().any(|domain| token.ends_with(domain));
-    token.contains('.') && (token.contains('@') || has_port || has_domain)
+    let has_domain = |domains: [&str; 4]| domains.iter().any(|domain| token.ends_with(domain));
+    let is_host = || has_port || has_domain(TOP_LEVEL_DOMAINS) || (version >= V2 && has_domain(PRIVATE_DOMAINS));
+    token.contains('.') && (token.contains('@') || is_host())
 }
 
 fn begins_date(token: &str, after: &str) -> bool {
@@ -152,22 +129,45 @@ fn begins_date(token: &str, after: &str) -> bool {
     DATE_WORDS.contains(&token) && continues_date
 }
 
-#[derive(Default)]
 struct Masker {
     out: String,
+    version: GroupingVersion,
+    /// The number of quotations around the text that is being added.
+    depth: usize,
+    /// The position in `out` at which the innermost of them begins.
+    quoted_from: usize,
 }
 
 impl Masker {
-    /// Calls itself for a quoted text, which has no quote of the same kind, so the depth is at most the number of [`QUOTES`].
     fn add(&mut self, text: &str) {
         let mut rest = text;
         while let Some(first) = rest.chars().next() {
+            let is_escaped = text[..text.len() - rest.len()].ends_with('\\');
             let length = match first {
+                ' ' => self.add_char(first),
                 '=' => self.add_assignment(rest),
+                'b' => self.add_quoted(rest, false).unwrap_or_else(|| self.add_token(rest)),
                 _ if is_token_char(first) => self.add_token(rest),
-                _ => self.add_quoted(rest).unwrap_or_else(|| self.add_char(first)),
+                _ => self
+                    .add_quoted(rest, is_escaped)
+                    .unwrap_or_else(|| self.add_char(first)),
             };
             rest = &rest[length..];
+        }
+    }
+
+    fn before(&self) -> Before<'_> {
+        Before {
+            text: &self.out,
+            version: self.version,
+        }
+    }
+
+    /// A quoted text is a message of its own, so its label does not apply to the quotations inside it.
+    fn before_quotation(&self) -> Before<'_> {
+        Before {
+            text: &self.out[if self.version >= V2 { self.quoted_from } else { 0 }..],
+            version: self.version,
         }
     }
 
@@ -184,7 +184,9 @@ impl Masker {
     fn add_assignment(&mut self, text: &str) -> usize {
         let value = &text[1..];
         let has_key = self.out.ends_with(|c| is_word_char(c) || matches!(c, ')' | '#'));
-        let is_value = has_key && !self.follows(&NAME_LABELS) && !value.starts_with(['=', '>', '"', '\'', '{']);
+        let is_bytes = self.version >= V2 && (value.starts_with("b'") || value.starts_with("b\""));
+        let is_value =
+            has_key && !self.before().is_name_label() && !value.starts_with(['=', '>', '"', '\'', '{']) && !is_bytes;
         self.out.push('=');
         if !is_value {
             return 1;
@@ -200,36 +202,39 @@ impl Masker {
     }
 
     /// `None` unless the text begins with a quotation. An apostrophe follows a letter.
-    fn add_quoted(&mut self, text: &str) -> Option<usize> {
-        let (opening, closing) = QUOTES.into_iter().find(|(opening, _)| text.starts_with(*opening))?;
-        let (inner, after) = text[opening.len_utf8()..].split_once(closing)?;
+    fn add_quoted(&mut self, text: &str, is_escaped: bool) -> Option<usize> {
+        // An escaped quote ends at the next quote, as every quote does in the first version.
+        let quotation = Quotation::at(text, if is_escaped { V1 } else { self.version })?;
+        let Quotation { opening, closing, .. } = quotation;
         if opening == '\'' && self.out.ends_with(is_word_char) {
             return None;
         }
-        let is_whole_message = self.out.is_empty() && (after.is_empty() || after.starts_with(" object"));
-        let is_json_key = after.starts_with(':') && self.out.trim_end().ends_with(['{', ',']);
-        let is_code = self.follows(&BEFORE_CODE)
-            || AFTER_CODE.iter().any(|words| after.starts_with(words))
-            || (opening == '\'' && PYTHON_TYPES.contains(&inner));
-        if is_code && !inner.contains(['@', '/']) {
-            // The number of a variable or a closure changes with the code around it.
-            self.out.push(opening);
-            for piece in inner.split_inclusive(|c: char| c.is_ascii_digit() || c.is_control()) {
-                let name = piece.trim_end_matches(|c: char| c.is_ascii_digit() || c.is_control());
-                self.out.push_str(name);
-                if name.len() < piece.len() && !self.out.ends_with(MASK) {
-                    self.out.push_str(MASK);
+        match quotation.content(self.before_quotation()) {
+            Content::Code => {
+                // The number of a variable or a closure changes with the code around it.
+                self.out.push(opening);
+                let is_masked = |c: char| c.is_ascii_digit() || c.is_control();
+                for piece in quotation.inner.split_inclusive(is_masked) {
+                    let name = piece.trim_end_matches(is_masked);
+                    self.out.push_str(name);
+                    if name.len() < piece.len() && !self.out.ends_with(MASK) {
+                        self.out.push_str(MASK);
+                    }
                 }
+                self.out.push(closing);
             }
-            self.out.push(closing);
-        } else if is_whole_message || is_json_key || self.follows(&NAME_LABELS) {
-            self.out.push(opening);
-            self.add(inner);
-            self.out.push(closing);
-        } else {
-            self.add_mask(&format!("{opening}{MASK}{closing}"));
+            Content::Text if self.depth < DEPTH_MAX => {
+                self.out.push(opening);
+                let outer_from = std::mem::replace(&mut self.quoted_from, self.out.len());
+                self.depth += 1;
+                self.add(&quotation.text(self.version));
+                self.depth -= 1;
+                self.quoted_from = outer_from;
+                self.out.push(closing);
+            }
+            Content::Text | Content::Value => self.add_mask(&format!("{opening}{MASK}{closing}")),
         }
-        Some(text.len() - after.len())
+        Some(text.len() - quotation.after.len())
     }
 
     fn add_token(&mut self, text: &str) -> usize {
@@ -243,48 +248,80 @@ impl Masker {
             return value_length(text).max(token.len());
         }
         let is_unit = UNITS.contains(&token) && self.out.trim_end().ends_with(MASK);
-        if self.is_code(token, after) {
+        let is_number = has_digit(token);
+        if is_number && self.is_code(token, after) {
             self.out.push_str(token);
-        } else if self.follows(&VALUE_LABELS) {
+        } else if self.version >= V2 && self.out.ends_with(DUPLICATE_KEY) {
+            self.out.push_str(MASK);
+            return length_until(text, |c| c == ')');
+        } else if self.before().is_label(&VALUE_LABELS) {
             self.out.push_str(token.trim_end_matches(|c| c != '.'));
             self.out.push_str(MASK);
-        } else if is_address(token, after) || begins_date(token, after) || is_unit {
-            self.add_mask(MASK);
-        } else if has_digit(token) || token.split('.').any(is_random) {
-            self.add_mask(MASK);
-            // The module of a class may have a digit, like `psycopg2`.
-            let is_class = |name: &&str| name.starts_with(char::is_uppercase) && !has_digit(name) && !is_random(name);
-            if let Some(class) = token.rsplit('.').next().filter(is_class) {
-                self.out.extend([".", class]);
+            if self.version >= V2 {
+                return length_until(text, |c| matches!(c, ';' | ',' | ')' | ']' | '"'));
             }
+        } else if is_address(token, after, self.version) || begins_date(token, after) || is_unit {
+            self.add_mask(MASK);
+        } else if is_number || self.is_generated(token) {
+            self.add_masked_name(token);
         } else {
             self.out.push_str(token);
         }
         token.len()
     }
 
+    /// The module of a class may have a digit, like `psycopg2`. An exception may look like an id, like `SSLCertVerificationError`.
+    fn add_masked_name(&mut self, token: &str) {
+        let name = token.rsplit('.').next().unwrap_or(token);
+        let is_exception = self.version >= V2 && is_exception_name(name);
+        if is_exception && name == token {
+            return self.out.push_str(token);
+        }
+        self.add_mask(MASK);
+        if is_exception || (name.starts_with(char::is_uppercase) && !has_digit(name) && !is_random(name)) {
+            self.out.extend([".", name]);
+        }
+    }
+
     /// Values in a row are one: a list, an address with its port, or the parts of a time.
     fn add_mask(&mut self, mask: &str) {
         let before = self.out.trim_end_matches([' ', ',', ':', ';', '.', '-', '/']);
-        match before.ends_with(mask) {
-            true => self.out.truncate(before.len()),
-            false => self.out.push_str(mask),
+        if before.ends_with(mask) {
+            self.out.truncate(before.len());
+        } else if self.version >= V2 && mask == MASK && self.out.ends_with("[#]:") {
+            self.out.truncate(self.out.len() - "[#]:".len());
+            self.add_mask(MASK);
+        } else {
+            self.out.push_str(mask);
         }
+    }
+
+    /// Whether a token without a digit is an id.
+    fn is_generated(&self, token: &str) -> bool {
+        let has_hash = || self.version >= V2 && token.split(['.', '-', '_', '/', '@']).any(is_hash);
+        token.len() >= HASH_BYTES_MIN && (token.split('.').any(is_random) || has_hash())
     }
 
     fn is_code(&self, token: &str, after: &str) -> bool {
         let is_status = token.len() == 3 && token.parse().is_ok_and(|code: u16| (400..600).contains(&code));
         let precedes_phrase = after.trim_start_matches([' ', ':']).starts_with(char::is_uppercase);
-        let is_http = is_status && (self.follows(&STATUS_LABELS) || (self.out.is_empty() && precedes_phrase));
-        is_http || (token.len() <= CODE_BYTES_MAX && has_digit(token) && self.follows(&CODE_LABELS))
-    }
-
-    /// Whether the last word ends with one of the labels, as `statusCode` and `KeyError` do.
-    fn follows(&self, labels: &[&str]) -> bool {
-        let before = self.out.trim_end_matches([' ', ':', '=', '"', '[']).as_bytes();
-        let ends_with =
-            |label: &&str| before[before.len().saturating_sub(label.len())..].eq_ignore_ascii_case(label.as_bytes());
-        labels.iter().any(ends_with)
+        let before = self.before();
+        let is_http = is_status && (before.is_label(&STATUS_LABELS) || (self.out.is_empty() && precedes_phrase));
+        let precedes_label = is_status && self.version >= V2 && after.starts_with(" error ");
+        let is_key = |key: &str| CODE_KEYS.iter().any(|listed| listed.eq_ignore_ascii_case(key));
+        // Python prints an exception's arguments as `(1213, 'Deadlock found')`.
+        let precedes_reason = || {
+            let next = after.strip_prefix(", ").filter(|_| self.out.ends_with('('));
+            let next = next.and_then(|next| Quotation::at(next, self.version));
+            next.is_some_and(|quotation| quotation.is_reason(self.before_quotation()))
+        };
+        let is_short = |code: &str| code.len() <= CODE_BYTES_MAX;
+        is_http
+            || precedes_label
+            || (is_short(token) && before.is_label(&CODE_LABELS))
+            || (self.version >= V2
+                && is_short(token.trim_start_matches('-'))
+                && (before.key().is_some_and(is_key) || precedes_reason()))
     }
 }
 
@@ -314,6 +351,12 @@ mod tests {
             (r"cannot read C:\Users\ann\a.txt", "cannot read C:#"),
             ("dial tcp 10.0.0.7:5432: refused", "dial tcp #: refused"),
             ("no route to db.shop.svc:5432", "no route to #"),
+            ("db.shop.internal timed out", "# timed out"),
+            ("no commit deadbeefcafe", "no commit #"),
+            (
+                "The duplicate key value is (ann, 7).",
+                "The duplicate key value is (#).",
+            ),
             ("user 'ann lee' can't sign in", "user '#' can't sign in"),
             ("denied user=ann role= ids=[a, b] ok", "denied user=# role=# ids=# ok"),
             ("Key (login)=(ann) exists", "Key (login)=# exists"),
@@ -333,6 +376,7 @@ mod tests {
             "'NoneType' object has no attribute 'id'",
             "Request failed with status code 503",
             "404 Not Found",
+            "S3Error after SSLCertVerificationError",
             "rpc error: code = Unavailable desc = I/O error",
             "failed (SQLSTATE 40P01) with reason=timeout",
             r#"{"error":"card expired"}"#,
@@ -346,6 +390,7 @@ mod tests {
         check(&[
             (r#"because "<local12>" is null"#, r#"because "<local#>" is null"#),
             ("No enum constant shop.Colour.pink", "No enum constant shop.Colour.#"),
+            ("Invalid UUID string: Bob Meyer; retry", "Invalid UUID string: #; retry"),
             ("500 items have status 7", "# items have status #"),
             ("psycopg2.errors.DeadlockDetected", "#.DeadlockDetected"),
         ]);
@@ -388,11 +433,19 @@ mod tests {
         ]);
     }
 
+    #[test]
+    fn the_reason_at_the_end_of_a_long_message_is_kept() {
+        let message = format!("{}connection refused", "cannot load the cart: ".repeat(12));
+        assert_eq!(masked_message(&message, message_chars_max(V2)), message);
+    }
+
     proptest! {
         #[test]
-        fn any_text_gives_one_short_line(any in r#"([-=:/.'"“”(\[)\x1b\n ]|code|a|7|é|订|\PC){0,400}"#) {
+        fn any_text_gives_one_short_line(any in r#"([-=:/.,'"“”(\[\]){%\\\x1b\n ]|code|Error|not|::|[ab7é订]|\PC){0,400}"#) {
             let masked = masked_message(&any, 200);
             prop_assert!(masked.chars().count() <= 200 && !masked.contains(char::is_control));
+            let class = crate::masked_type(&any);
+            prop_assert!(class.len() <= 2 * MESSAGE_BYTES_MAX && !class.contains('\n'));
         }
 
         #[test]

@@ -2,8 +2,13 @@
 
 /// A name with fewer digits, such as `t2`, `utf8` or `sha256`, is no id.
 const ID_DIGITS_MIN: usize = 4;
-const HASH_BYTES_MIN: usize = 8;
+pub(crate) const HASH_BYTES_MIN: usize = 8;
 const RANDOM_BYTES_MIN: usize = 20;
+
+/// The scripts from Thai on, such as Chinese, have no spaces between their words and a number.
+pub(crate) fn is_word_char(c: char) -> bool {
+    c.is_alphanumeric() && c < '\u{0E00}'
+}
 
 pub(crate) fn has_digit(word: &str) -> bool {
     word.bytes().any(|byte| byte.is_ascii_digit())
@@ -19,6 +24,11 @@ pub(crate) fn is_random(word: &str) -> bool {
     word.len() >= RANDOM_BYTES_MIN
         && 4 * count(u8::is_ascii_uppercase) >= word.len()
         && 5 * count(u8::is_ascii_lowercase) >= word.len()
+}
+
+pub(crate) fn is_exception_name(word: &str) -> bool {
+    let is_name = word.starts_with(char::is_uppercase) && word.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    is_name && (word.ends_with("Error") || word.ends_with("Exception"))
 }
 
 /// The leading parts of a name such as `events_2027_01` that are plain words, with their separators.

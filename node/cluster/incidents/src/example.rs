@@ -190,7 +190,10 @@ impl Exception {
             Some(Self::recorded_in(event, one))
         };
         let failed = spans_of(trace).find(|one| one.span.span_id == span_id.0)?;
-        let is_named = |exception: &Self| !exception.r#type.is_empty() && error.contains(&exception.r#type);
+        let is_named = |exception: &Self| {
+            let class = fingerprint::masked_type(&exception.r#type);
+            !class.is_empty() && error.contains(&class)
+        };
         let others = spans_of(trace).filter(|one| one.service == failed.service);
         last_of(&failed).or_else(|| others.filter_map(|one| last_of(&one)).find(is_named))
     }

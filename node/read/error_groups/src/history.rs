@@ -8,6 +8,7 @@ use counts::{Breakdown, DAY_MINUTES, Details, Plan, Scanning, Series, Table, Tal
 use crate::GroupId;
 use crate::name::Name;
 use crate::release::{Release, has_brought};
+use crate::renaming::FormerError;
 use crate::status::{Day, Evidence, Judgement};
 
 /// The days of some series together.
@@ -169,17 +170,27 @@ impl<'a> History<'a> {
         groups.any(|(other, _)| !other.host.is_empty() && other.has_error_of(name))
     }
 
-    /// Whether the group may have occurred under another id before `first`. A host's name can be lost. And an error that has vanished
-    /// where the grouping has changed may go on as any error of its type, or as any at all if it had no reason.
+    /// Whether the group may have occurred under another id before `first`. A host's name can be lost, and the grouping can change.
     fn may_be_renamed(&self, name: &Name<'a>, first: u64) -> bool {
-        let class = |error: &'a str| error.split([':', ';', ' ']).next().unwrap_or_default();
         let complete_from = self.complete_from_unix_nanos.unwrap_or(0);
         let groups = self.service(name).groups.iter();
         let mut earlier = groups.filter(|(other, time)| other != name && time.start < first);
-        earlier.any(|(other, time)| {
-            let is_alike = ["", "HTTP", class(name.error)].contains(&class(other.error));
-            (other.host.is_empty() && other.has_error_of(name)) || (time.end <= complete_from && is_alike)
-        })
+        let follows_change = complete_from > 0 && first >= complete_from;
+        let has_former_id = earlier.any(|(other, time)| {
+            let former = FormerError {
+                text: other.error,
+                has_vanished: time.end <= complete_from,
+            };
+            (other.host.is_empty() && other.has_error_of(name))
+                || (follows_change && time.start <= complete_from && former.may_go_on_as(name.error))
+        });
+        has_former_id || (follows_change && self.has_example_before(name, complete_from))
+    }
+
+    /// Thinning drops the texts of an earlier grouping from a block's counts. The kept spans remain as examples of today's groups.
+    fn has_example_before(&self, name: &Name<'a>, time: u64) -> bool {
+        let mut examples = self.details(name).into_iter().filter_map(|details| details.earliest);
+        examples.any(|example| example.start_unix_nanos < time)
     }
 
     fn evidence<'e>(&'e self, name: &Name<'a>, occurrences: &'e [Day]) -> Evidence<'e> {
@@ -276,5 +287,12 @@ mod tests {
         assert_eq!(status(&[("HTTP 500", 2), named]), Status::Unknown);
         assert_eq!(status(&[("KeyError: 'a'", 2), named]), Status::New);
         assert_eq!(status(&[("NameError: a", 2), ("NameError: a", 5), named]), Status::New);
+    }
+
+    #[test]
+    fn an_error_is_not_new_if_the_former_grouping_has_masked_its_reason() {
+        let (masked, deadlock) = ("Sql: (#, '#')", ("Sql: (1213, 'Deadlock found')", 9));
+        assert_eq!(status(&[(masked, 2), (masked, 5), deadlock]), Status::Unknown);
+        assert_eq!(status(&[(masked, 5), deadlock]), Status::New);
     }
 }

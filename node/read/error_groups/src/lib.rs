@@ -16,10 +16,12 @@ mod group;
 mod history;
 mod name;
 mod release;
+mod renaming;
 mod selection;
 mod status;
 
 pub use answer::{Endpoint, Example, Exception, Group, Listing, Single, Status, StatusCounts};
+pub use fingerprint::GroupingVersion;
 pub use group::{GroupId, Window, find, list, sole_environments};
 pub use history::History;
 pub use selection::{PeerChoice, PeerKind, Selection, is_of_endpoint};

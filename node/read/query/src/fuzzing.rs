@@ -18,7 +18,10 @@ pub fn traceql_parse(bytes: &[u8]) {
     }
     let stack_trace = fingerprint::STACK_TRACE.extract(text.as_bytes());
     let stack_trace = String::from_utf8_lossy(&stack_trace);
-    let _ = fingerprint::ErrorTexts::new(["", "", "", text, "", "", &stack_trace]).fingerprint();
+    let texts = fingerprint::ErrorTexts::new([text, "", "", text, "", "", &stack_trace]);
+    for version in fingerprint::GroupingVersion::ALL {
+        let _ = fingerprint::ErrorTexts { version, ..texts }.fingerprint();
+    }
     let _ = crate::templates::without_numbers(text, 100);
     if crate::check_patterns(&[text]).is_err() {
         return;

@@ -163,6 +163,26 @@ async fn a_groups_filter_finds_its_spans_and_its_rule_expects_exactly_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_with_an_id_of_0_6_still_expects_the_errors_of_that_group() {
+    // Release 0.6 has given this id to `Wrap: no; caused by Sql: (#, '#')`.
+    let rule = "{name: locks, match: {group: ['8893288b9a815af4']}, set: {failed: false}}";
+    let folder = tempfile::tempdir().unwrap();
+    let settings = format!("limits: {{defaults: {{classification: {{rules: [{rule}]}}}}}}");
+    let node = start_with(folder.path(), &settings).await;
+    let causes = [
+        "Sql: (1213, 'Deadlock found')",
+        "Sql: (1205, 'Lock wait timeout exceeded')",
+        "Disk: (28, 'No space left')",
+    ];
+    for (number, cause) in causes.into_iter().enumerate() {
+        send(&node, number, "1", 60, &[throwing(request(true), "Wrap", cause)]).await;
+    }
+    let listed = Vec::from_iter(groups(&node).await.iter().map(|group| facts(group, &["error"])));
+    assert_eq!(listed, ["Wrap: no; caused by Disk: (28, 'No space left')"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_sees_nothing_of_a_stack_trace_or_an_address_that_it_hides() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), "").await;

@@ -129,7 +129,8 @@ impl Host for Reader {
     }
 
     fn is_paused(&self, query: &str) -> bool {
-        crate::storage::policies::is_paused(&self.ring.ring_view().state, query)
+        let written = self.node_context.limit_sources.written();
+        crate::storage::policies::is_paused(&self.ring.ring_view().state, &written.limits, query)
     }
 
     fn has_lost_classification(&self, tenant: &TenantId) -> bool {

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATUS, has_given_up, is_timeout, status_name};
-use fingerprint::most_informative;
+use fingerprint::{masked_type, most_informative};
 use model::Scope;
 use model::llm::Step;
 use query::Result;
@@ -58,7 +58,7 @@ impl SpanError {
         let tells_nothing = ["", "0", "200"].contains(&status.as_str());
         let class = match is_status && !tells_nothing {
             true => format!("status {}", status_name(&status)),
-            false => or(&class, &thrown),
+            false => masked_type(&or(&class, &thrown)),
         };
         let joined = |class: &str, message: &str| {
             let is_named = class

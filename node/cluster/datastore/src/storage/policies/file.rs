@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use shard::store::{POLICIES_KEY, Store};
 use tokio::time::{Instant, sleep};
 
+use super::former_rules::FormerRules;
 use super::records::{Kind, Record, lost_policy, name_of, stored_json};
 use super::{POLL, RENEWAL, RETRY, requires_tokens, set_requires_tokens};
 use crate::membership::ring::RingClient;
@@ -58,7 +59,7 @@ impl Backup {
     /// All rules of a cluster without data are written for this version.
     pub(crate) fn of_new_cluster() -> Self {
         Self {
-            records: vec![json!(Record::FormerRules(Default::default()))],
+            records: vec![json!(Record::FormerRules(FormerRules::of([])))],
             ..Self::default()
         }
     }

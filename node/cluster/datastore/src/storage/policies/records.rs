@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use settings::policy::{FOREVER, Policy, Scope};
 use twox_hash::XxHash3_128;
 
+use super::former_rules::FormerRules;
 use crate::storage::retention_grace::{RecordedRetention, Retentions};
 use crate::storage::stored_waits;
 
@@ -48,8 +49,7 @@ pub(super) enum Record {
     },
     /// Whether the last mode of `access` that a node has applied protects reads.
     RequiresTokens(bool),
-    /// The hashes of [`super::former_rules`].
-    FormerRules(BTreeSet<u64>),
+    FormerRules(FormerRules),
 }
 
 impl Record {
