@@ -135,7 +135,7 @@ fn judges_whole_traces(plan: &RemotePlan) -> Option<bool> {
     match plan {
         RemotePlan::Search(plan) => Some(plan.needs_whole_trace()),
         RemotePlan::Metrics(plan) => Some(plan.needs_whole_trace()),
-        RemotePlan::Select(..) => Some(true),
+        RemotePlan::Select(..) | RemotePlan::Requests(..) | RemotePlan::Survey(_) | RemotePlan::Counts(_) => Some(true),
         _ => None,
     }
 }

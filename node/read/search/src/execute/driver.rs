@@ -44,7 +44,7 @@ pub(crate) struct Driver<'a, W> {
     context: &'a QueryContext,
     /// `None` before [`Driver::plan`] and after the last stage.
     planner: Option<ScanPlanner<'a>>,
-    long: Arc<LongTraces>,
+    pub(crate) long: Arc<LongTraces>,
     has_begun: bool,
     pub(crate) operator: Arc<W>,
     pub(crate) stages: Arc<Stages>,

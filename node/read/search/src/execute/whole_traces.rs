@@ -1,8 +1,8 @@
 //! Scans every trace of a window with a visitor function, complete and exactly once.
 //!
 //! The visitor skips traces that may have parts in other chunks, and returns the ids of those that it needs. These
-//! traces are joined after all chunks have been scanned, and passed to the visitor as further chunks. Other nodes take
-//! part only if the visitor has a counterpart there.
+//! traces are joined after all chunks have been scanned, and passed to the visitor as further chunks. That includes the
+//! parts of long traces that lie hours away. Other nodes take part only if the visitor has a counterpart there.
 
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use crate::distributed::remote_plan::RemotePlan;
 use crate::error::Result;
 use crate::execute::driver::Driver;
 use crate::execute::operator::{ChunkOutcome, ScanOperator, Site};
+use crate::plan::long_traces::Reach;
 use crate::plan::sampling::{ChunkTest, StrideSampler};
 use crate::plan::scan_plan::SplitTraceHandling;
 use crate::plan::stage::Piece;
@@ -93,6 +94,11 @@ impl WholeTraces {
         let (window, mut driver) = (self.window, Driver::new(snapshot, context, self));
         if split_handling == SplitTraceHandling::Join {
             driver.stats.missing.extend(snapshot.thinned_note(window));
+            let reach = Reach {
+                window,
+                judges_whole_traces: true,
+            };
+            driver.join_long_traces(reach).await;
         }
         if driver.operator.remote.is_some() {
             driver.merge_live().await?;

@@ -23,6 +23,7 @@ use query::TraceSelector;
 use query::budget::Budget;
 use query::flat::{Extent, FlatSpans, flatten_part, may_have_messages};
 use query::source::{Chunk, TimeRange};
+use shard::indexes::long_traces::LongTraces;
 
 pub use self::arrivals::arrivals;
 use self::file::{EncodedRowGroup, SpanFile};
@@ -33,6 +34,7 @@ use crate::error::Result;
 use crate::execute::driver::Driver;
 use crate::execute::operator::{ChunkOutcome, JoinOrder, ScanOperator, Site};
 use crate::plan::job::{Job, JoinedPlaces};
+use crate::plan::long_traces::Reach;
 use crate::plan::scan_plan::{SplitTraceHandling, tail_jobs};
 use crate::plan::stage::Piece;
 use crate::snapshot::Snapshot;
@@ -65,6 +67,10 @@ pub async fn write<F: Future<Output = bool>>(
     context: &QueryContext,
     sink: impl Fn(Bytes) -> F,
 ) -> Result<ScanStats> {
+    let reach = Reach {
+        window,
+        judges_whole_traces: selector.is_some(),
+    };
     let export = Export {
         selector,
         window,
@@ -75,6 +81,7 @@ pub async fn write<F: Future<Output = bool>>(
     };
     let (mut driver, mut file) = (Driver::new(snapshot, context, export), SpanFile::new()?);
     let export = Arc::clone(&driver.operator);
+    driver.join_long_traces(reach).await;
     driver.plan(window, SplitTraceHandling::Join);
     while let Some(mut jobs) = driver.next().await? {
         jobs.retain(|job| job.is_whole() || (job.outside().is_none() && job.may_start_in(window)));
@@ -94,7 +101,7 @@ pub async fn write<F: Future<Output = bool>>(
         }
     }
     let mut stats = driver.stats;
-    export.defer_long(snapshot, context, &mut stats).await;
+    export.defer_long(snapshot, &driver.long, context, &mut stats).await;
     if export.drain(snapshot, context, (&mut file, &sink), &mut stats).await?
         && let Some(footer) = file.finish()?
     {
@@ -143,8 +150,8 @@ impl Export {
         Ok(stats.missing.is_empty())
     }
 
-    /// Defers the traces with long spans, with every block up to an hour after their ends.
-    async fn defer_long(&self, snapshot: &Snapshot, context: &QueryContext, stats: &mut ScanStats) {
+    /// Defers the traces with long spans, with every block up to an hour after their ends, and the blocks of their distant parts.
+    async fn defer_long(&self, snapshot: &Snapshot, long: &LongTraces, context: &QueryContext, stats: &mut ScanStats) {
         let (traces, ends): (Vec<_>, Vec<_>) = std::mem::take(&mut *self.long.lock()).into_iter().unzip();
         let Some(end) = ends.into_iter().max() else { return };
         let reach = TimeRange {
@@ -154,7 +161,11 @@ impl Export {
         let mut missing = Vec::new();
         let spooled = tail_jobs(snapshot, &context.blocks, (reach, 0), &mut Vec::new(), &mut missing).await;
         stats.note_unavailable(missing);
-        let records = snapshot.blocks_in(reach).cloned().collect();
+        let long = long.among(&traces);
+        let places = snapshot
+            .blocks()
+            .filter(|record| record.overlaps(reach.start_unix_nanos, reach.end_unix_nanos) || long.may_be_in(record));
+        let records = places.cloned().collect();
         self.deferred
             .lock()
             .push((traces, Arc::new(JoinedPlaces { records, spooled })));

@@ -310,7 +310,7 @@ impl Cluster {
         }
     }
 
-    async fn check_comparisons(&mut self, window: TimeRange) {
+    pub(crate) async fn check_comparisons(&mut self, window: TimeRange) {
         self.check(
             Some(RemotePlan::Pods(window, None)),
             "pods",

@@ -7,8 +7,8 @@ use object_store::ObjectStoreExt as _;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use proptest::prelude::*;
 use query::budget::Budget;
-use query::source::TimeRange;
-use query::{SearchPlan, SearchRequest};
+use query::source::{Chunk, TimeRange};
+use query::{SearchPlan, SearchRequest, TraceSelector};
 use search::snapshot::Snapshot;
 use shard::cataloging::catalog_client::CatalogClient as _;
 use shard::indexes::long_traces::{LongTraces, oldest_unjoined};
@@ -157,6 +157,57 @@ async fn a_leader_joins_a_live_part_with_the_distant_ones() {
     cluster.send(&Vec::from_iter((0..3).map(|trace| step(trace, 2, "op-2", NOW))));
     for window in [TimeRange::ALWAYS, around(SHIPPED), around(NOW)] {
         cluster.check_searches(window, 5).await;
+        cluster.check_comparisons(window).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scan_of_whole_traces_gets_the_distant_parts_too() {
+    let mut fixture = Fixture::new();
+    with_orders(0..1, &mut fixture).await;
+    fixture.find_long_traces().await;
+    for window in [TimeRange::ALWAYS, around(ORDERED), around(SHIPPED)] {
+        let sizes = Arc::new(parking_lot::Mutex::new(Vec::new()));
+        let visited = Arc::clone(&sizes);
+        let visitor = move |chunk: &dyn Chunk, is_split: &dyn Fn(&model::TraceId) -> bool, _: &Budget| {
+            let split = Vec::from_iter(chunk.traces()?.ids.iter().copied().filter(is_split));
+            if split.is_empty() {
+                visited.lock().push(chunk.row_count());
+            }
+            Ok(split)
+        };
+        let snapshot = fixture.snapshot().await;
+        let context = fixture.context(Budget::default());
+        let scanning = search::execute::whole_traces::scan(&snapshot, window, &context, Box::new(visitor));
+        Box::pin(scanning).await.unwrap();
+        assert_eq!(*sizes.lock(), [2], "{window:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_has_the_long_traces_that_its_query_finds() {
+    let mut fixture = Fixture::new();
+    with_orders(0..3, &mut fixture).await;
+    fixture.find_long_traces().await;
+    let ending_within_the_span = TimeRange {
+        end_unix_nanos: SHIPPED,
+        ..around(SHIPPED)
+    };
+    for (window, spans) in [
+        (TimeRange::ALWAYS, 6),
+        (around(ORDERED), 3),
+        (ending_within_the_span, 3),
+    ] {
+        let selector = TraceSelector::parse(STRUCTURE).unwrap();
+        let snapshot = fixture.snapshot().await;
+        let context = fixture.context(Budget::default());
+        let writing = search::queries::export::write(&snapshot, (Some(selector), window), &context, |_| async { true });
+        let stats = Box::pin(writing).await.unwrap();
+        assert_eq!(
+            (stats.inspected.spans, stats.missing),
+            (spans, Vec::new()),
+            "{window:?}"
+        );
     }
 }
 
