@@ -25,6 +25,7 @@
 //! Out of scope: deleting blocks past their retention (`shard::deletion::retention`), timers and the log's files (`datastore`).
 
 mod bucket_copies;
+mod copies;
 mod eraser;
 mod erasures;
 mod jobs;

@@ -22,7 +22,7 @@ use shard::indexes::long_traces::oldest_unjoined;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
 
 use crate::{
-    HOUR_NANOS, Host, LOST_CLASSIFICATION, classification_of, is_large, kept, long_traces_among, nanos, pause, percent,
+    HOUR_NANOS, Host, LOST_CLASSIFICATION, classification_of, copies, is_large, kept, long_traces_among, nanos, pause, percent,
     reads_classification, tombstones,
 };
 
@@ -304,6 +304,14 @@ impl Thinner {
         // Read before the check, so that it belongs to these limits.
         let classification = classification_of(host, &record.tenant, &limits.keep);
         if !is_allowed() {
+            return Ok(None);
+        }
+        if let Some(other) = copies::block_to_merge_with(host, &record).await? {
+            drop(claim);
+            // A later round lists the merged block, or this one again if the other was busy.
+            if let Some(claim) = compactor.claim_merge([record, other]) {
+                Box::pin(compactor.merge(claim, runner)).await?;
+            }
             return Ok(None);
         }
         if catalog.now().unix_nanos < schedule.waits_until(&record) && !limits.keep.is_empty() {

@@ -5,7 +5,7 @@
 //! `block_aggregates` from the cache during it, and looks up `exemplars` after it.
 
 pub(crate) mod block_aggregates;
-pub(crate) mod copies;
+pub mod copies;
 pub(crate) mod driver;
 pub mod executor;
 pub mod exemplars;

@@ -10,6 +10,7 @@ mod fixture;
 mod keeping;
 mod naive_model;
 mod node;
+mod resent_spans;
 mod shared_objects;
 mod soft_delete;
 mod trials;

@@ -220,6 +220,16 @@ impl Compactor {
         })
     }
 
+    /// Claims two blocks of one tenant for a merge that no plan has. `None` if one has left the catalog or is being merged.
+    pub fn claim_merge(&self, mut inputs: [Arc<BlockRecord>; 2]) -> Option<Claim> {
+        inputs.sort_by_key(|record| record.id);
+        self.claim_job(Job {
+            tenant: inputs[0].tenant.clone(),
+            inputs: inputs.into(),
+            settles: false,
+        })
+    }
+
     fn claim_job(&self, job: Job) -> Option<Claim> {
         let mut state = self.state.lock();
         let view = self.options.catalog.view();
