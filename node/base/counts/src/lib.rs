@@ -20,6 +20,7 @@ mod grouping;
 mod key;
 mod plan;
 mod subject;
+mod subtraction;
 mod table;
 mod tally;
 mod thinning;

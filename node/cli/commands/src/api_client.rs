@@ -4,6 +4,7 @@ use clap::Args;
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use query::reason::Code;
 
 use super::connect::ConnectArgs;
 
@@ -48,6 +49,8 @@ pub(super) struct ApiClient {
 pub(super) struct Fetched {
     pub(super) body: bytes::Bytes,
     pub(super) missing: Option<String>,
+    /// The reason of an answer that is only provisional. It is shown, but it is no failure, so `missing` is `None`.
+    pub(super) provisional: Option<String>,
     /// Why the query may not mean what was intended.
     pub(super) advice: Option<String>,
 }
@@ -93,7 +96,9 @@ impl ApiClient {
         })?;
         let status = response.status();
         let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
-        let missing = header("x-vivace-partial");
+        let mut missing = header("x-vivace-partial");
+        let is_provisional = header("x-vivace-partial-code").is_some_and(|codes| codes == Code::Provisional.word());
+        let provisional = missing.take_if(|_| is_provisional);
         let advice = header("x-vivace-advice");
         let body = response.bytes().await?;
         if !status.is_success() {
@@ -102,7 +107,12 @@ impl ApiClient {
                 text => anyhow::bail!("{text}"),
             }
         }
-        Ok(Fetched { body, missing, advice })
+        Ok(Fetched {
+            body,
+            missing,
+            provisional,
+            advice,
+        })
     }
 }
 

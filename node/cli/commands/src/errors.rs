@@ -10,6 +10,7 @@ use settings::Period;
 
 use super::api_client::ApiArgs;
 use super::query::{Output, indented};
+use crate::output::eprint_line;
 use crate::time_arg;
 
 #[derive(Debug, Clone, Args)]
@@ -73,6 +74,9 @@ pub async fn command(args: ErrorsArgs, out: &mut dyn Write) -> anyhow::Result<()
         Output::Text => table(&serde_json::from_slice(&fetched.body)?),
     };
     out.write_all(text.as_bytes())?;
+    if let Some(note) = &fetched.provisional {
+        eprint_line(format!("note: {note}"));
+    }
     fetched
         .missing
         .map_or(Ok(()), |missing| anyhow::bail!("the answer is incomplete: {missing}"))

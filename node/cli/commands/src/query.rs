@@ -175,7 +175,7 @@ fn slowest_first(text: &str) -> String {
 /// Sends the query and prints the result. The result has colours, so `out` must not escape it again.
 ///
 /// Errors: the node's error message, or why it is unreachable. An incomplete answer is printed and is then an error, so
-/// that no script takes it for the whole; lists of names and values, which `--limit` cuts, only get a note.
+/// that no script takes it for the whole. Provisional numbers, and lists of names and values, which `--limit` cuts, only get a note.
 #[boxed::future(?Send)]
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let mut operation = Operation::of(&args.words, args.instant)?;
@@ -269,7 +269,7 @@ fn missing(operation: &Operation, response: &Fetched, is_json: bool) -> Option<S
         _ => None,
     };
     message
-        .filter(|message| !message.is_empty())
+        .filter(|message| !message.is_empty() && response.provisional.is_none())
         .or(response.missing.clone())
 }
 
@@ -282,7 +282,9 @@ pub(super) fn indented(body: &[u8]) -> String {
 }
 
 fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Result<String> {
-    let Fetched { body, missing, advice } = response;
+    let Fetched {
+        body, missing, advice, ..
+    } = response;
     let unless_empty = |message: String| (!message.is_empty()).then_some(message);
     Ok(match operation {
         Operation::Trace(id) => {

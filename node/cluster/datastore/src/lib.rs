@@ -25,6 +25,7 @@
 //! | departure of tenants ([`write::tenants`]) | their notice | open, with multitenancy | stop token |
 //! | peer listener, one per connection | sockets | open, with peers | close |
 //! | eviction of idle mirrors and quorum probes of [`read::live_tails`] | nothing | open, with peers | stop token |
+//! | preparation of the corrections for split traces (`read::corrections`) | nothing | open | stop token |
 //! | memory monitor of the process ([`process::memory`]) | nothing | open | stop token |
 //! | ring clock, catalog notifications, corruption check of the ring's log | nothing | open | stop token |
 //! | remote write of span metrics ([`remote_write`]), and one task per receiver | series, requests | open; receiver is configured | stop token; receiver is removed from the settings |

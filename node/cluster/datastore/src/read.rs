@@ -3,6 +3,7 @@
 
 mod answers;
 mod compare;
+mod corrections;
 mod counts;
 mod cut;
 mod erasure_status;
@@ -78,10 +79,13 @@ impl ReadPath {
             background.spawn(|stop| Arc::clone(&tails).evict_idle(stop));
             background.spawn(|stop| Arc::clone(&tails).probe_lost_quorums(stop));
         }
-        let reader = Reader::new(context.clone(), Arc::clone(&tails), Arc::clone(router), storage);
-        Self {
-            tails,
-            reader: Arc::new(reader),
-        }
+        let reader = Arc::new(Reader::new(
+            context.clone(),
+            Arc::clone(&tails),
+            Arc::clone(router),
+            storage,
+        ));
+        background.spawn(|stop| Arc::clone(&reader).prepare_corrections(stop));
+        Self { tails, reader }
     }
 }

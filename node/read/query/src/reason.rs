@@ -21,6 +21,8 @@ pub enum Code {
     Unpriced,
     /// The answer has all stored spans of a trace, but a limit may have refused later ones.
     Refused,
+    /// From some time on, the pieces of some split traces are counted separately. The numbers are close, and may still change.
+    Provisional,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +36,7 @@ crate::impl_codec! {
 }
 
 crate::impl_enum_codec! {
-    Code { 0: Unavailable, 1: Limit, 2: Series, 3: Estimated, 4: Summarised, 5: Thinned, 6: Unpriced, 7: Refused }
+    Code { 0: Unavailable, 1: Limit, 2: Series, 3: Estimated, 4: Summarised, 5: Thinned, 6: Unpriced, 7: Refused, 8: Provisional }
 }
 
 impl Code {
@@ -49,6 +51,7 @@ impl Code {
             Self::Thinned => "thinned",
             Self::Unpriced => "unpriced",
             Self::Refused => "refused",
+            Self::Provisional => "provisional",
         }
     }
 
@@ -72,6 +75,11 @@ impl Reason {
     /// Whether data that should have been read was not. An estimate, a cut answer and deleted data are no gaps.
     pub fn is_gap(&self) -> bool {
         matches!(self.code, Code::Unavailable | Code::Limit)
+    }
+
+    /// Whether counts with this reason still serve alerts and analyses. Their totals are there, but may lack names or corrections.
+    pub fn leaves_counts_usable(&self) -> bool {
+        matches!(self.code, Code::Summarised | Code::Provisional)
     }
 
     /// The sentences of `reasons`.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use model::Scope;
 use model::column::{ColumnCow, Dict, Rows, Values};
-use model::llm::ties::{self, Tie};
 
 use crate::SearchPlan;
 use crate::budget::Budget;
@@ -17,7 +16,7 @@ use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::pipeline::Run;
 use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic};
-use crate::source::{Chunk, ColumnRead, ColumnRef, Expected, Resources, Reuse, TraceRows};
+use crate::source::{Chunk, ColumnRead, ColumnRef, Resources, Reuse, TraceRows};
 use crate::value::Static;
 
 /// The sentinel for "no group" and "no parent".
@@ -104,28 +103,6 @@ impl<'c> TraceReader<'c> {
     /// The model calls and tool executions.
     pub fn steps(&self) -> Result<Arc<model::llm::Steps>> {
         self.ctx.steps().cloned()
-    }
-
-    /// The ties by which the model calls of these traces may depend on spans outside the chunk, each with its trace.
-    pub fn ties(&self, ordinals: &[u32]) -> Result<Vec<(u32, Tie)>> {
-        self.ctx.chunk.expect(&Expected {
-            columns: vec![
-                ColumnRef::SpanId,
-                ColumnRef::ParentSpanId,
-                ColumnRef::Start,
-                ColumnRef::Duration,
-            ],
-            traces: true,
-            structure: true,
-            ..Expected::default()
-        })?;
-        let (steps, mut found) = (self.ctx.reported_steps()?.unwrap_or_default(), Vec::new());
-        for &ordinal in ordinals {
-            self.ctx.budget.check()?;
-            let spans = self.ctx.spans_with(&steps, self.ctx.run(ordinal)?.iter())?;
-            found.extend(ties::of_piece(&spans).into_iter().map(|tie| (ordinal, tie)));
-        }
-        Ok(found)
     }
 
     pub fn span_id(&self, row: u32) -> Result<model::SpanId> {

@@ -17,6 +17,7 @@ use shard::jobs::{LeaseRequest, LeaseResponse};
 use shard::live::command::ShardCommand;
 use shard::live::shard_state::{Shard, ShardOptions};
 
+use crate::corrections::Corrections;
 use crate::distributed::live_scan::LiveScanResponse;
 use crate::distributed::remote_scan::RemoteScanResponse;
 use crate::distributed::scan_request::ScanRequest;
@@ -90,6 +91,8 @@ pub fn live_scan(bytes: &[u8]) {
     partial_result::<ScanRequest>(bytes.get(1..).unwrap_or_default());
     if let Some(LiveScanResponse::Scanned(result)) = partial_result(bytes) {
         any_result(&result.found);
+        partial_result::<Corrections<counts::Counts>>(&result.corrections);
+        partial_result::<Corrections<query::metrics::MetricsPartial>>(&result.corrections);
     }
 }
 

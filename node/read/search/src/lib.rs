@@ -6,7 +6,8 @@
 //! ```
 //! One of the [`queries`] takes a [`snapshot`] of the catalog and the live spans. `plan` lists the chunks to read, and [`execute`]
 //! runs the query on them, on local threads and on other nodes ([`distributed`]). [`chunk`] adapts `block` to `query`; those crates
-//! do not depend on each other. A [`trace`] is looked up by its id without a plan. The modules in these folders import each other
+//! do not depend on each other. A [`trace`] is looked up by its id without a plan. Queries that add up stored
+//! tables get the [`corrections`] for split traces. The modules in these folders import each other
 //! without cycles, which a test checks.
 //!
 //! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`datastore`).
@@ -14,6 +15,7 @@
 pub mod caches;
 pub mod chunk;
 pub mod context;
+pub mod corrections;
 pub mod distributed;
 pub mod error;
 pub mod execute;

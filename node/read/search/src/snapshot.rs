@@ -120,14 +120,6 @@ impl Snapshot {
         }
     }
 
-    /// The same live spans, and only these blocks.
-    pub(crate) fn with_blocks<'a>(&self, records: impl IntoIterator<Item = &'a Arc<BlockRecord>>) -> Self {
-        Self {
-            view: Arc::new(self.view.only(records)),
-            ..self.clone()
-        }
-    }
-
     /// The same blocks, and no live spans.
     pub(crate) fn without_tails(self) -> Self {
         Self {

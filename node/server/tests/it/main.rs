@@ -74,6 +74,7 @@ mod slips;
 #[path = "../../../read/query/tests/suite/spans.rs"]
 #[allow(dead_code, reason = "the tests of `query` use the rest")]
 mod spans;
+mod split_traces;
 mod streaming;
 #[path = "../../../../e2e/src/strict.rs"]
 #[allow(unreachable_pub, reason = "a public module of the end-to-end tools")]

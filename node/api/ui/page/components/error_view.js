@@ -8,6 +8,8 @@ import { button, el, replace } from '../core/dom.js';
 import { signInForm } from './sign_in_form.js';
 
 const AGAIN_MS = 5000;
+/** The whole text of a lack that has no other reason than provisional numbers. */
+const PROVISIONAL = /^(last week: )?the numbers from \S+ on are provisional[^;]*$/;
 
 /**
  * Runs `load` and shows its failure in `place` until a retry succeeds. Requests aborted by navigation are ignored.
@@ -56,8 +58,11 @@ export function errorView(error, again) {
 
 /** A notice with the reasons why answers are partial, if any are. @param {...string} lacks */
 export function partialNotice(...lacks) {
-  const told = [...new Set(lacks)].filter(Boolean);
-  return told.length > 0 && el('p.partial', { role: 'status' }, `This result is partial: ${told.join('; ')}`);
+  const told = [...new Set(lacks)].filter(Boolean).map(String);
+  // The last minutes of a busy tenant are always provisional, so that alone is no warning. The earliest time sorts first.
+  const gaps = told.filter((lack) => !PROVISIONAL.test(lack));
+  if (gaps.length === 0) return told.length > 0 && el('p.soft', { role: 'status' }, `Note: ${told.toSorted()[0]}.`);
+  return el('p.partial', { role: 'status' }, `This result is partial: ${told.join('; ')}`);
 }
 
 /** The node's advice on a query, if it has any. @param {string | null} [advice] */

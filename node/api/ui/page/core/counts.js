@@ -28,6 +28,7 @@ import { stepOf } from './metrics.js';
  * @property {boolean} [fewSpans] The range has so few spans that any scan is cheap
  * @property {{ start: number, end: number }} [quickScan] The newest part of a range that has too many spans for a scan
  * @property {string} lack
+ * @property {string[]} codes Of the reasons in `lack`
  * @property {Scope} scope With the range that was counted
  */
 

@@ -109,7 +109,8 @@ export function peersAt(peer, type) {
 /** The counts of the first of these peers that has calls, or of the last. @param {Scope[]} candidates @returns {Promise<{ scope: Scope, counts: Counts }>} */
 async function findPeer([scope, ...others]) {
   const counts = await loadCounts('call', scope, { steps: stepsIn(scope.window) });
-  return counts.rows.length > 0 || counts.lack || others.length === 0 ? { scope, counts } : findPeer(others);
+  const mayLackRows = counts.codes.some((code) => code !== 'provisional');
+  return counts.rows.length > 0 || mayLackRows || others.length === 0 ? { scope, counts } : findPeer(others);
 }
 
 /** The parts of the page, and the function that fills them. @param {Scope} scope @param {string} vertex @param {Counts} counts The first ones */

@@ -18,7 +18,7 @@ use model::TenantId;
 use parking_lot::Mutex;
 use query::counting::CountsPlan;
 use query::metrics::{MetricsPartial, MetricsPlan};
-use query::reason::{Code, Reason};
+use query::reason::Reason;
 use query::source::TimeRange;
 use rollouts::plan::Question;
 use root_causes::{Changes, Watch};
@@ -232,7 +232,7 @@ impl Store for Comparison<'_> {
         let counting = Box::pin(self.snapshot.counts(self.tenants, &self.cuts, &plan, &self.context));
         let (mut counts, mut stats) = self.in_time(counting).await??;
         // Older blocks without names only shorten the baseline. An erasure or an upgrade must not stop the alert.
-        stats.missing.retain(|reason| reason.code != Code::Summarised);
+        stats.missing.retain(|reason| !reason.leaves_counts_usable());
         self.accept(stats)?;
         Ok(std::mem::take(&mut counts[plan.plan.breakdowns[0]]))
     }

@@ -57,8 +57,7 @@ impl Reader {
         let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), query.limits);
         let mut plan = query.plan.clone();
         let stored = self.stored_blocks(&query.tenants);
-        let is_scan_better = || plan.exact.is_some() || request_counts::has_split_traces(&stored, &plan);
-        let is_exact = query.filter.is_some() || (is_scan_better() && request_counts::may_be_exact(&stored, &plan));
+        let is_exact = query.filter.is_some() || (plan.exact.is_some() && request_counts::may_be_exact(&stored, &plan));
         plan.exact = is_exact.then(|| plan.used_steps());
         let (start_unix_nanos, end_unix_nanos) = plan.unix_nanos().into_inner();
         let window = TimeRange {

@@ -15,7 +15,6 @@ use incidents::warnings::{self, FilterCheck, KnownService};
 use incidents::{Detected, ErrorTables, Host, Listing, Notifier, Policy, ROUND, Sender};
 use model::Clock as _;
 use model::{TenantId, TraceId};
-use query::reason::Code;
 use root_causes::{Question, REQUESTS_MAX, Watch};
 use settings::incidents::IncidentSettings;
 use shard::cataloging::catalog_client::CatalogClient as _;
@@ -193,7 +192,7 @@ impl Reader {
                 .stats
                 .missing
                 .iter()
-                .find(|reason| reason.code != Code::Summarised)
+                .find(|reason| !reason.leaves_counts_usable())
             {
                 Some(reason) => anyhow::bail!("{reason}"),
                 None => Ok(answer.counts),

@@ -1,5 +1,7 @@
 //! Partial aggregates of series. Merging gives the same result in any order and for any partition of the spans.
 
+mod subtraction;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::btree_map::{BTreeMap, Entry};

@@ -38,11 +38,41 @@ pub struct PartKey {
     pub tenant: TenantId,
 }
 
+impl PartKey {
+    /// Whether no block of the catalog has the part's spans yet.
+    pub(crate) fn is_unflushed(&self, stored: &Stored<'_>) -> bool {
+        let flushed = stored.view.watermark(self.group);
+        flushed.is_some_and(|flushed| self.from >= flushed)
+    }
+}
+
 /// Two blocks, the smaller id first.
 pub(crate) type Pair = (BlockId, BlockId);
 
 pub(crate) fn pair(one: &BlockRecord, other: &BlockRecord) -> Pair {
     (one.id.min(other.id), one.id.max(other.id))
+}
+
+pub(crate) type BlockPair<'r> = [&'r Arc<BlockRecord>; 2];
+
+/// The pairs among `all` that may share traces and lie at most `reach_nanos` apart, by the catalog alone.
+pub(crate) fn sharing_pairs(mut all: Vec<&Arc<BlockRecord>>, reach_nanos: u64) -> Vec<BlockPair<'_>> {
+    all.sort_by_key(|record| record.min_unix_nanos);
+    // One block of a pair lists traces, and most blocks list none.
+    let listing = Vec::from_iter(all.iter().copied().filter(|record| record.lists_traces()));
+    let mut later_listing = listing.as_slice();
+    let mut pairs = Vec::new();
+    for (at, one) in all.iter().copied().enumerate() {
+        let mut later = later_listing;
+        if one.lists_traces() {
+            (later, later_listing) = (&all[at + 1..], &later_listing[1..]);
+        }
+        let until = one.max_unix_nanos.saturating_add(reach_nanos);
+        let near = later.iter().take_while(|other| other.min_unix_nanos <= until);
+        let sharing = near.filter(|other| one.may_share_traces(other));
+        pairs.extend(sharing.map(|other| [one, *other]));
+    }
+    pairs
 }
 
 /// The result of probing a block's filter with the first traces of a tail part.
@@ -68,8 +98,7 @@ impl Key for ProbedKey {
     }
 
     fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
-        let flushed = stored.view.watermark(self.part.group);
-        stored.has_block(self.block) && flushed.is_some_and(|flushed| self.part.from >= flushed)
+        stored.has_block(self.block) && self.part.is_unflushed(stored)
     }
 }
 
@@ -95,23 +124,6 @@ impl Key for SharedKey {
 pub struct CopiesKey(pub Pair);
 
 impl Key for CopiesKey {
-    type Value = Arc<[TraceId]>;
-    const KIND: Kind = Kind::SharedTraces;
-
-    fn heap_bytes(&self, traces: &Self::Value) -> usize {
-        size_of_val(&**traces)
-    }
-
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
-        stored.has_block(self.0.0) && stored.has_block(self.0.1)
-    }
-}
-
-/// The traces whose model calls depend on spans in both of two blocks ([`model::llm::ties`]).
-#[derive(Debug, PartialEq, Eq, Hash)]
-pub(crate) struct TiesKey(pub(crate) Pair);
-
-impl Key for TiesKey {
     type Value = Arc<[TraceId]>;
     const KIND: Kind = Kind::SharedTraces;
 

@@ -13,6 +13,7 @@
 //! |---|---|---|
 //! | joins traces | evaluates each live trace whole, and *claims* those that may also be in blocks | treats claimed traces as split, and never joins them |
 //! | counts each span once | the same, but claims only the traces of which a span has a copy in a block | the same |
+//! | adds up stored tables | counts its tails, and sends the corrections for their split traces | adds them to its own corrections |
 //! | ignores duplicates | scans its tails | scans the blocks |
 //!
 //! Both sides need the same watermarks, not the same revision of the catalog: merges do not change which spans are in
@@ -47,6 +48,8 @@ pub enum LiveScanResponse {
 pub struct LiveResult {
     /// The encoded partial result, whose type depends on the plan.
     pub(crate) found: Bytes,
+    /// For a plan that adds up stored tables: the encoded corrections for the live traces that are split. Otherwise it is empty.
+    pub(crate) corrections: Bytes,
     /// Traces that the result covers entirely, although blocks may hold parts of them.
     pub(crate) claimed: Vec<TraceId>,
     /// The earliest time of the blocks in which the leader found claimed traces.
@@ -57,7 +60,7 @@ pub struct LiveResult {
 }
 
 query::impl_codec! {
-    LiveResult { found, claimed, claimed_from_unix_nanos, has_spans, stats }
+    LiveResult { found, corrections, claimed, claimed_from_unix_nanos, has_spans, stats }
 }
 
 query::impl_enum_codec! {
@@ -79,7 +82,9 @@ impl ScannedTails {
     /// Errors: budget errors.
     pub fn new(results: Vec<LiveResult>, budget: &Budget) -> query::Result<Self> {
         // The hash set of the claimed traces takes up to twice their size.
-        let bytes = |result: &LiveResult| result.found.len() + 3 * size_of_val(result.claimed.as_slice());
+        let bytes = |result: &LiveResult| {
+            result.found.len() + result.corrections.len() + 3 * size_of_val(result.claimed.as_slice())
+        };
         let held = budget.reserve(results.iter().map(bytes).sum())?;
         let claiming = || results.iter().filter(|result| !result.claimed.is_empty());
         let earliest = claiming().map(|result| result.claimed_from_unix_nanos).min();

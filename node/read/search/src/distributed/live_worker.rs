@@ -7,6 +7,7 @@ mod shared_traces;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use comparison::scan::Collector;
 use model::TraceId;
 use query::codec::{WithComparisons, encode};
@@ -30,7 +31,7 @@ use crate::queries::request_counts;
 use crate::queries::search;
 use crate::queries::select;
 use crate::queries::select::Target;
-use crate::queries::summary::ScannedBlocks;
+use crate::queries::summary;
 use crate::queries::survey;
 use crate::queries::tags;
 use crate::snapshot::Snapshot;
@@ -46,13 +47,12 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
         has_spans: snapshot.has_live_spans(),
         ..LiveResult::default()
     };
-    let joined = joining_blocks(&snapshot, plan, context, &mut result.stats).await?;
-    let plan = joined.as_ref().unwrap_or(plan);
+    result.corrections = corrections(&snapshot, plan, context, &mut result.stats).await?;
     let split_handling = split_handling(&snapshot, plan, context, &mut result.stats).await?;
     if let Some(mut traces) = plan.only_traces() {
         traces.retain(|trace| snapshot.is_in_ranges(trace));
         result.claimed = traces;
-    } else if let Some(window) = joined_window(plan, &split_handling) {
+    } else if let Some(window) = joined_window(&snapshot, plan, &split_handling, context) {
         let only = match &split_handling {
             SplitTraceHandling::JoinOnly(traces) => Some(&**traces),
             SplitTraceHandling::Join | SplitTraceHandling::Ignore => None,
@@ -97,18 +97,24 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
     Ok(result)
 }
 
-/// The plan that replaces one for live spans alone, if a summary cannot count one of their traces without them.
-async fn joining_blocks(
+/// See [`LiveResult::corrections`].
+async fn corrections(
     snapshot: &Snapshot,
     plan: &RemotePlan,
     context: &QueryContext,
     stats: &mut ScanStats,
-) -> Result<Option<RemotePlan>> {
-    let RemotePlan::LiveMetrics(metrics) = plan else {
-        return Ok(None);
-    };
-    let joins = Box::pin(ScannedBlocks::new(snapshot, metrics, context).any_for_tails(stats)).await?;
-    Ok(joins.then(|| RemotePlan::Metrics(Arc::clone(metrics))))
+) -> Result<Bytes> {
+    Ok(match plan {
+        RemotePlan::LiveMetrics(plan) => summary::corrections_of_tails(snapshot, plan, context, stats)
+            .await?
+            .encode(),
+        RemotePlan::Counts(query) if request_counts::reads_tables(&query.plan, snapshot, context) => {
+            request_counts::corrections(snapshot, &query.plan, None, context)
+                .await?
+                .encode()
+        }
+        _ => Bytes::new(),
+    })
 }
 
 /// The split traces that a metrics plan joins. Other plans choose for themselves.
@@ -141,13 +147,20 @@ fn judges_whole_traces(plan: &RemotePlan) -> Option<bool> {
 }
 
 /// The window of a plan that joins live traces with their spans in blocks.
-fn joined_window(plan: &RemotePlan, split_handling: &SplitTraceHandling) -> Option<TimeRange> {
+fn joined_window(
+    snapshot: &Snapshot,
+    plan: &RemotePlan,
+    split_handling: &SplitTraceHandling,
+    context: &QueryContext,
+) -> Option<TimeRange> {
     match plan {
         _ if matches!(split_handling, SplitTraceHandling::JoinOnly(traces) if traces.is_empty()) => None,
         RemotePlan::Search(_) | RemotePlan::Metrics(_) => Some(plan.window()),
         RemotePlan::Requests(scan, _) => Some(scan.window),
         RemotePlan::Survey(survey) => Some(survey.window),
-        RemotePlan::Counts(counts) => counts.plan.exact.map(|_| plan.window()),
+        RemotePlan::Counts(query) => {
+            (!request_counts::reads_tables(&query.plan, snapshot, context)).then(|| plan.window())
+        }
         RemotePlan::Select(rules, blocks) => rules.joins().then_some(blocks.unwrap_or(TimeRange::ALWAYS)),
         RemotePlan::LiveMetrics(_)
         | RemotePlan::Lookup(..)
@@ -236,7 +249,7 @@ async fn evaluate(
             (context.encode(tenant, surveyor.take()).await?, stats)
         }
         RemotePlan::Counts(plan) => {
-            let (counts, stats) = Box::pin(request_counts::answer(snapshot, plan, context)).await?;
+            let (counts, stats) = request_counts::answer_as_leader(snapshot, plan, context).await?;
             (context.encode(tenant, counts).await?, stats)
         }
         RemotePlan::Pods(window, filter) => {

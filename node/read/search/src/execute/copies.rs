@@ -1,7 +1,6 @@
 //! Finds the traces that have copies of a span in two chunks, because it was sent again after a flush.
 //!
-//! A metrics query that needs no whole traces joins only these, and counts all other spans where they lie. A query from summaries
-//! scans their blocks, and also looks for late parts of spans and for model calls that a flush has cut ([`Sought`]).
+//! A metrics query that needs no whole traces joins only these, and counts all other spans where they lie.
 //!
 //! ```text
 //! blocks that overlap in time, tails ─► the traces that they share ─► those traces' span ids ─► ids that repeat
@@ -17,23 +16,20 @@ use futures::StreamExt as _;
 use hashbrown::{HashMap, HashSet};
 use model::column::Cell;
 use model::parts::kinds_agree;
-use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRead, ColumnRef, Expected, TimeRange};
-use query::trace_reader::TraceReader;
 use seeded_bugs::SeededBug;
 use shard::read::blocks::{OpenBlock, Probes};
 
-use crate::caches::shared_traces::{CopiesKey, FilteredBlock, Pair, TiesKey, of_pair, pair};
+use crate::caches::shared_traces::{BlockPair, CopiesKey, FilteredBlock, Pair, of_pair, pair, sharing_pairs};
 use crate::context::QueryContext;
 use crate::error::Result;
 use crate::execute::driver::Driver;
 use crate::execute::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::plan::job::{Job, row_group_jobs};
 use crate::plan::opening::{few_listed, open_leading, read_filters};
-use crate::plan::parts;
 use crate::plan::scan_plan::{report, tail_jobs};
 use crate::plan::tail_parts::{live_times, shared_by_parts, shared_with_blocks};
 use crate::snapshot::Snapshot;
@@ -41,19 +37,6 @@ use crate::stats::ScanStats;
 
 /// Pairs of blocks whose span ids are in memory at once.
 const PAIRS_AT_ONCE: usize = 64;
-
-/// The reason for which the pieces of a trace cannot be counted one by one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Sought {
-    /// Rows of one span at the same time.
-    Copies,
-    /// Rows of one span at any times: a late part has a time of its own.
-    Parts,
-    /// Binding [`model::llm::ties`], which include the copies and parts of model calls.
-    Ties,
-}
-
-pub(crate) type BlockPair<'r> = [&'r Arc<BlockRecord>; 2];
 
 /// The traces of a chunk that another chunk may hold too.
 #[derive(Debug, Default)]
@@ -72,15 +55,11 @@ impl Shared {
 /// The shared traces by block; `None` stands for the tails.
 type SharedByHome = HashMap<Option<BlockId>, Shared>;
 
-/// A row's trace, span id and kind, and the position of its block in [`SpanIds::homes`]. A tie has [`BINDING`] or [`LOOSE`] as its kind.
+/// A row's trace, span id and kind, and the position of its block in [`SpanIds::homes`].
 type Row = (u128, u64, u8, u32);
 
-const BINDING: u8 = 0;
-const LOOSE: u8 = 1;
-
-/// Lists the rows of shared traces, or their ties.
+/// Lists the rows of shared traces.
 struct SpanIds {
-    lists_ties: bool,
     homes: Vec<(Option<BlockId>, Shared)>,
     rows: Mutex<Vec<Row>>,
 }
@@ -90,7 +69,6 @@ pub(crate) struct CopyFinder<'a> {
     /// The query's snapshot with every trace visible.
     snapshot: Arc<Snapshot>,
     window: TimeRange,
-    sought: Sought,
     context: &'a QueryContext,
 }
 
@@ -104,59 +82,22 @@ impl<'a> CopyFinder<'a> {
         Self {
             snapshot,
             window,
-            sought: Sought::Copies,
             context,
         }
-    }
-
-    pub(crate) fn seeking(self, sought: Sought) -> Self {
-        Self { sought, ..self }
     }
 
     /// The traces of which a live span may have a copy in another part of the tails or in a block.
     ///
     /// Errors: budget errors. Unreadable data is reported in `stats`.
     pub(crate) async fn of_tails(&self, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
-        let by_block = self.of_tails_by_block(stats).await?;
-        Ok(by_block.into_iter().flat_map(|(_, traces)| traces).collect())
-    }
-
-    /// The traces of which a span may have copies in two blocks. `is_narrow` matters only to a seeded bug.
-    ///
-    /// Errors: budget errors. Unreadable data is reported in `stats`.
-    pub(crate) async fn of_blocks(&self, is_narrow: bool, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
-        let by_pair = self.of_pairs(&self.pairs(), is_narrow, stats).await?;
-        Ok(by_pair.iter().flat_map(|(_, traces)| traces.iter().copied()).collect())
-    }
-
-    /// The traces that are found in the tails and a block, by block. `None` stands for another part of the tails.
-    ///
-    /// Errors: budget errors. Unreadable data is reported in `stats`.
-    pub(crate) async fn of_tails_by_block(
-        &self,
-        stats: &mut ScanStats,
-    ) -> Result<Vec<(Option<BlockId>, Vec<TraceId>)>> {
         let snapshot = &*self.snapshot;
         let live = live_times(snapshot);
+        if !live.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos) {
+            return Ok(HashSet::new());
+        }
         let mut missing = Vec::new();
-        let reach = self.window.widened(self.reach_nanos());
-        if !live.overlaps(reach.start_unix_nanos, reach.end_unix_nanos) {
-            return Ok(Vec::new());
-        }
-        let has_parts = self.sought != Sought::Copies && parts::may_be_apart(snapshot, None, self.context).await;
-        let is_live_inside = live.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos);
-        let is_compared = |record: &&Arc<BlockRecord>| {
-            let counts = match has_parts || self.sought == Sought::Ties {
-                true => is_live_inside || self.is_inside(record),
-                false => is_live_inside && self.is_inside(record),
-            };
-            let is_near = overlaps(record, &live) || (has_parts && record.is_joined_with(&live));
-            counts && is_near && snapshot.overlaps_ranges(record)
-        };
-        let near = Vec::from_iter(snapshot.blocks_in(reach).filter(is_compared).cloned());
-        if near.is_empty() && !is_live_inside {
-            return Ok(Vec::new());
-        }
+        let is_compared = |record: &&Arc<BlockRecord>| overlaps(record, &live) && snapshot.overlaps_ranges(record);
+        let near = Vec::from_iter(snapshot.blocks_in(self.window).filter(is_compared).cloned());
         let blocks = &self.context.blocks;
         let near = read_filters(snapshot, blocks, near, Probes::Any, &mut missing).await;
         let (mut shared, mut in_tails) = (SharedByHome::new(), shared_by_parts(snapshot));
@@ -167,89 +108,40 @@ impl<'a> CopyFinder<'a> {
         let mut jobs = Vec::new();
         if !in_tails.is_empty() {
             shared.entry(None).or_default().listed = in_tails;
-            tail_jobs(
-                snapshot,
-                blocks,
-                (self.window, self.reach_nanos()),
-                &mut jobs,
-                &mut missing,
-            )
-            .await;
+            tail_jobs(snapshot, blocks, (self.window, 0), &mut jobs, &mut missing).await;
         }
         report(missing, stats);
         let repeated = self.compare(shared, &near, Probes::Any, jobs, stats).await?.into_iter();
         let of_tails = repeated.filter(|([one, _], _)| one.is_none());
-        Ok(of_tails.map(|([_, other], traces)| (other, traces)).collect())
+        Ok(of_tails.flat_map(|(_, traces)| traces).collect())
     }
 
-    /// How far outside the window, or from each other, two chunks are compared.
-    fn reach_nanos(&self) -> u64 {
-        match self.sought {
-            Sought::Copies => 0,
-            Sought::Parts | Sought::Ties => JOINED_WITHIN_NANOS,
-        }
-    }
-
-    fn is_inside(&self, record: &BlockRecord) -> bool {
-        record.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos)
-    }
-
-    fn may_have_copies(&self, [one, other]: BlockPair<'_>) -> bool {
-        self.is_inside(one) && self.is_inside(other) && overlaps(other, &one.times())
-    }
-
-    /// The pairs of blocks in which something may be found, by the catalog alone.
-    pub(crate) fn pairs(&self) -> Vec<BlockPair<'_>> {
-        let reach = self.reach_nanos();
-        let mut all = Vec::from_iter(self.snapshot.blocks_in(self.window.widened(reach)));
-        all.sort_by_key(|record| record.min_unix_nanos);
-        // One block of a pair lists traces, and most blocks list none.
-        let listing = Vec::from_iter(all.iter().copied().filter(|record| record.lists_traces()));
-        let (mut later_listing, mut pairs) = (listing.as_slice(), Vec::new());
-        for (at, one) in all.iter().copied().enumerate() {
-            let mut later = later_listing;
-            if one.lists_traces() {
-                (later, later_listing) = (&all[at + 1..], &later_listing[1..]);
-            }
-            let until = one.max_unix_nanos.saturating_add(reach);
-            let near = later.iter().take_while(|other| other.min_unix_nanos <= until);
-            let sharing = near.filter(|other| one.may_share_traces(other));
-            pairs.extend(sharing.map(|other| [one, *other]).filter(|pair| match self.sought {
-                Sought::Copies => self.may_have_copies(*pair),
-                Sought::Parts | Sought::Ties => pair.iter().any(|record| self.is_inside(record)),
-            }));
-        }
-        pairs
-    }
-
-    /// The pairs that have the sought pieces, each with their traces. `is_narrow` matters only to a seeded bug.
+    /// The traces of which a span may have copies in two blocks. `is_narrow` matters only to a seeded bug.
     ///
     /// Errors: budget errors. Unreadable data is reported in `stats`.
-    pub(crate) async fn of_pairs(
+    pub(crate) async fn of_blocks(&self, is_narrow: bool, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
+        let mut pairs = sharing_pairs(self.snapshot.blocks_in(self.window).collect(), 0);
+        pairs.retain(|[one, other]| overlaps(other, &one.times()));
+        let by_pair = self.of_pairs(&pairs, is_narrow, stats).await?;
+        Ok(by_pair.iter().flat_map(|(_, traces)| traces.iter().copied()).collect())
+    }
+
+    /// The pairs that have rows of one span in both blocks, each with those traces. `is_narrow` matters only to a seeded bug.
+    ///
+    /// Errors: budget errors. Unreadable data is reported in `stats`.
+    async fn of_pairs(
         &self,
         pairs: &[BlockPair<'_>],
         is_narrow: bool,
         stats: &mut ScanStats,
     ) -> Result<Vec<(Pair, Arc<[TraceId]>)>> {
-        let (caches, seeks_ties) = (&self.context.caches, self.sought == Sought::Ties);
+        let caches = &self.context.caches;
         let (mut found, mut unknown) = (Vec::new(), Vec::new());
         for &[one, other] in pairs {
-            let cached = match seeks_ties {
-                true => caches.get(&TiesKey(pair(one, other))),
-                false => caches.get(&CopiesKey(pair(one, other))),
-            };
-            match cached {
+            match caches.get(&CopiesKey(pair(one, other))) {
                 Some(traces) => found.push((pair(one, other), traces)),
                 None => unknown.push([one, other]),
             }
-        }
-        if self.sought == Sought::Parts {
-            let far = unknown.iter().filter(|pair| !self.may_have_copies(**pair)).flatten();
-            let far = BTreeMap::from_iter(far.map(|record| (record.id, Arc::clone(record))));
-            let with_parts = parts::with_parts(&self.snapshot, far.into_values().collect(), self.context);
-            let with_parts: HashSet<BlockId> = with_parts.collect().await;
-            let has_parts = |record: &&Arc<BlockRecord>| with_parts.contains(&record.id);
-            unknown.retain(|pair| self.may_have_copies(*pair) || pair.iter().any(has_parts));
         }
         for pairs in unknown.chunks(PAIRS_AT_ONCE) {
             let mut cost = ScanStats::default();
@@ -260,12 +152,7 @@ impl<'a> CopyFinder<'a> {
                 if is_narrow && seeded_bugs::is(SeededBug::CachesNarrowedScan) {
                     traces.clear();
                 }
-                if !cost.missing.is_empty() {
-                    continue;
-                }
-                if seeks_ties {
-                    caches.insert(TiesKey(key), traces.into());
-                } else {
+                if cost.missing.is_empty() {
                     caches.insert(CopiesKey(key), traces.into());
                 }
             }
@@ -334,20 +221,12 @@ impl<'a> CopyFinder<'a> {
         }
         let mut homes = Vec::from_iter(shared);
         homes.sort_by_key(|(home, _)| *home);
-        let (rows, lists_ties) = (Mutex::default(), self.sought == Sought::Ties);
+        let rows = Mutex::default();
         let unmetered = QueryContext {
             budget: context.budget.unmetered(),
             ..context.clone()
         };
-        let mut driver = Driver::new(
-            &self.snapshot,
-            &unmetered,
-            SpanIds {
-                lists_ties,
-                homes,
-                rows,
-            },
-        );
+        let mut driver = Driver::new(&self.snapshot, &unmetered, SpanIds { homes, rows });
         let mut rest = holders.as_slice();
         while !(rest.is_empty() && jobs.is_empty()) {
             let mut missing = Vec::new();
@@ -416,29 +295,6 @@ impl SpanIds {
         Vec::from_iter((0..is_wanted.len()).filter(|at| is_wanted[*at]))
     }
 
-    fn are_related(&self, kind: u8, other: u8) -> bool {
-        match self.lists_ties {
-            true => kind == BINDING || other == BINDING,
-            false => kinds_agree(kind, other),
-        }
-    }
-
-    fn add_ties(&self, home: usize, chunk: &dyn Chunk, budget: &Budget) -> query::Result<()> {
-        let ids = chunk.traces()?.ids;
-        let shared = (0..).zip(ids).filter(|(_, trace)| self.homes[home].1.contains(trace));
-        let shared = Vec::from_iter(shared.map(|(ordinal, _)| ordinal));
-        if shared.is_empty() {
-            return Ok(());
-        }
-        let ties = TraceReader::new(chunk, budget).ties(&shared)?;
-        budget.hold(ties.len() * size_of::<Row>())?;
-        self.rows.lock().extend(ties.into_iter().map(|(ordinal, tie)| {
-            let kind = if tie.binds { BINDING } else { LOOSE };
-            (ids[ordinal as usize].to_u128(), tie.id, kind, home as u32)
-        }));
-        Ok(())
-    }
-
     fn repeated(&self, budget: &Budget) -> HashMap<[Option<BlockId>; 2], Vec<TraceId>> {
         let mut rows = std::mem::take(&mut *self.rows.lock());
         rows.sort_unstable();
@@ -451,7 +307,7 @@ impl SpanIds {
             // Two of each kind and home show all that more would.
             let few = Vec::from_iter(same_id.chunk_by(|a, b| a == b).flat_map(|equal| equal.iter().take(2)));
             for (at, one) in few.iter().enumerate() {
-                for other in few[at + 1..].iter().filter(|other| self.are_related(one.2, other.2)) {
+                for other in few[at + 1..].iter().filter(|other| kinds_agree(one.2, other.2)) {
                     let homes = [one.3.min(other.3), one.3.max(other.3)].map(|home| self.homes[home as usize].0);
                     let traces = repeated.entry(homes).or_default();
                     if traces.last() != Some(&trace) {
@@ -478,9 +334,6 @@ impl ScanOperator for SpanIds {
         let Ok(home) = self.homes.binary_search_by_key(&site.job.home(), |(home, _)| *home) else {
             return Ok(ChunkOutcome::default());
         };
-        if self.lists_ties {
-            return self.add_ties(home, chunk, budget).map(|()| ChunkOutcome::default());
-        }
         chunk.expect(&Expected {
             columns: vec![ColumnRef::SpanId, ColumnRef::Kind],
             traces: true,

@@ -48,13 +48,16 @@ pub(crate) async fn select(
     })
 }
 
-fn overdue_note(snapshot: &Snapshot) -> Option<String> {
+/// The arrival of the oldest spans that were not searched for distant parts, if the job is overdue.
+pub(crate) fn overdue_since(snapshot: &Snapshot) -> Option<u64> {
     let now = snapshot.judged_at?;
     let since = oldest_unjoined(&snapshot.view, &snapshot.tenant, now)?;
-    (Duration::from_nanos(now - since) >= OVERDUE).then(|| {
-        format!(
-            "spans that arrived since {} are not joined with parts of their traces that lie over an hour away; see /status",
-            rfc3339(since)
-        )
-    })
+    (Duration::from_nanos(now - since) >= OVERDUE).then_some(since)
+}
+
+fn overdue_note(snapshot: &Snapshot) -> Option<String> {
+    Some(format!(
+        "spans that arrived since {} are not joined with parts of their traces that lie over an hour away; see /status",
+        rfc3339(overdue_since(snapshot)?)
+    ))
 }

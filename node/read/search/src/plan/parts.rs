@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use catalog::BlockRecord;
 use futures::{Stream, StreamExt as _};
+use model::BlockId;
 use model::times::JOINED_WITHIN_NANOS;
-use model::{BlockId, TimeCoverage};
 use query::source::TimeRange;
 use shard::read::cache::{Key, Kind, Stored};
 
 use crate::context::QueryContext;
 use crate::plan::opening::CONCURRENT_OPENS;
-use crate::plan::tail_parts::{TailPart, tail_parts};
+use crate::plan::tail_parts::{TailPart, live_times, tail_parts};
 use crate::snapshot::Snapshot;
 
 /// [`block::BlockIndex::may_add_to_spans`], which outlives the index in the cache.
@@ -37,20 +37,10 @@ impl Key for HasPartsKey {
 /// Whether the tails may have parts, or a block that may share traces with them or with a block in `window`. A leader passes no
 /// window. Unreadable blocks are left to the scan, which reports them.
 pub(crate) async fn may_be_apart(snapshot: &Snapshot, window: Option<TimeRange>, context: &QueryContext) -> bool {
-    let mut live = TimeCoverage::default();
-    for (_, part) in tail_parts(snapshot) {
-        live.add_all(&part.times());
-        let has_parts = match part {
-            TailPart::Live(chunk) => chunk.read(|table| table.unfinished_rows().len() > 0),
-            TailPart::Spooled(block, section) => {
-                let opened = context.blocks.open_spooled(block, section).await;
-                opened.is_ok_and(|block| block.index().may_add_to_spans())
-            }
-        };
-        if has_parts {
-            return true;
-        }
+    if tails_have_parts(snapshot, context).await {
+        return true;
     }
+    let live = live_times(snapshot);
     let inside: Vec<_> = window
         .into_iter()
         .flat_map(|window| snapshot.blocks_in(window))
@@ -71,6 +61,23 @@ pub(crate) async fn may_be_apart(snapshot: &Snapshot, window: Option<TimeRange>,
         .next()
         .await
         .is_some()
+}
+
+/// Whether the live tables or spooled blocks may have parts of spans.
+pub(crate) async fn tails_have_parts(snapshot: &Snapshot, context: &QueryContext) -> bool {
+    for (_, part) in tail_parts(snapshot) {
+        let has_parts = match part {
+            TailPart::Live(chunk) => chunk.read(|table| table.unfinished_rows().len() > 0),
+            TailPart::Spooled(block, section) => {
+                let opened = context.blocks.open_spooled(block, section).await;
+                opened.is_ok_and(|block| block.index().may_add_to_spans())
+            }
+        };
+        if has_parts {
+            return true;
+        }
+    }
+    false
 }
 
 /// The blocks among `records` that may have parts of spans, the cached ones first.

@@ -150,7 +150,7 @@ pub(crate) async fn scan_window(
     answer(driver, snapshot, context).await
 }
 
-/// [`measure`] on this node, for a snapshot with few blocks or none. Leaders must have scanned for [`RemotePlan::LiveMetrics`].
+/// [`measure`] on this node, for a snapshot without blocks. Leaders must have scanned for [`RemotePlan::LiveMetrics`].
 pub(crate) async fn measure_live(
     live: Snapshot,
     plan: &Arc<MetricsPlan>,

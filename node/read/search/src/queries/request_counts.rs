@@ -2,20 +2,22 @@
 //!
 //! ```text
 //! rollups, blocks ─► sums that readers share (`stored`) ─┐
-//! live tables ─► their shared counters (`live`) ─────────┼─► counts by step
-//! spooled blocks ─► their tables ────────────────────────┤
-//! all other spans ─► a scan ─────────────────────────────┘
+//! live tables ─► their shared counters (`live`) ─────────┤
+//! spooled blocks ─► their tables ────────────────────────┼─► counts by step
+//! all other spans ─► a scan ─────────────────────────────┤
+//! split traces ─► their corrections (`corrected`) ───────┘
 //! ```
-//! Invariants: the answer is that of a scan, except for traces that lie in several blocks or tails' parts; it reports all that it
-//! leaves out.
+//! Invariant: the numbers are those of a scan, or the answer says why they are not.
 
+mod corrected;
 mod live;
 mod stored;
 mod sum_key;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use counts::{Breakdown, Counts, Peer, Plan, Scanning, Service, Sum};
+use counts::{Breakdown, Counts, Peer, Plan, Scanning, Service, Sum, Table};
 use query::budget::Budget;
 use query::counting::{CountsPlan, window};
 use query::reason::{Code, Reason};
@@ -23,9 +25,11 @@ use shard::live::head::{LiveTable, Tail};
 use shard::live::spool::SpooledBlock;
 use summaries::{CountSums, ServiceFilter};
 
+pub(crate) use self::corrected::corrections;
 pub(crate) use self::stored::StoredSum;
 use crate::chunk::{TableChunk, corrupt};
 use crate::context::QueryContext;
+use crate::corrections::{Corrections, provisional_note};
 use crate::distributed::remote_plan::RemotePlan;
 use crate::error::Result;
 use crate::execute::whole_traces::{Visitor, WholeTraces};
@@ -40,7 +44,7 @@ const EXACT_SPANS_MAX: u64 = 500_000;
 const FEW_SPANS_MAX: u64 = 50_000;
 const EXACT_BLOCKS_MAX: usize = 32;
 
-/// Whether the blocks are few enough for [`Plan::exact`], and have all their spans.
+/// Whether the blocks are few enough to be scanned for steps that are no whole minutes ([`Plan::exact`]), and have all their spans.
 pub fn may_be_exact(stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
     match plan.scanning {
         Scanning::Usual => has_at_most(EXACT_SPANS_MAX, stored, plan),
@@ -59,14 +63,6 @@ fn has_at_most(spans_max: u64, stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
     records.iter().map(|record| record.spans).sum::<u64>() <= spans_max
         && records.len() <= EXACT_BLOCKS_MAX
         && !records.iter().any(|record| record.extent.is_thinned)
-}
-
-/// Whether the tables of some blocks have counted only pieces of a trace.
-pub fn has_split_traces(stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
-    stored
-        .iter()
-        .flat_map(|snapshot| snapshot.blocks_in(window(plan)))
-        .any(|record| record.lists_traces())
 }
 
 /// See [`summaries::quick_scan`].
@@ -95,17 +91,24 @@ fn empty_sums(plan: &Plan, snapshot: &Snapshot, context: &QueryContext) -> Arc<C
 /// The sums of one query, and the scan that adds chunks to them.
 pub(crate) fn sums(query: &CountsPlan, snapshot: &Snapshot, context: &QueryContext) -> (Arc<CountSums>, WholeTraces) {
     let sums = empty_sums(&query.plan, snapshot, context);
-    let into = Arc::clone(&sums);
+    let scan = scan_into(&sums, query);
+    (sums, scan)
+}
+
+fn scan_into(sums: &Arc<CountSums>, query: &CountsPlan) -> WholeTraces {
+    let into = Arc::clone(sums);
     let pruned = query.clone();
     let query = query.clone();
     let visitor: Visitor = Box::new(move |chunk, is_split, budget| {
         let (counts, split) = query::counting::count(chunk, &query, is_split, budget)?;
         into.add_scanned(&counts, budget).map(|()| split)
     });
-    (
-        sums,
-        WholeTraces::new(window(&pruned.plan), visitor).with_pruning(move |chunk| pruned.may_match(chunk)),
-    )
+    WholeTraces::new(window(&pruned.plan), visitor).with_pruning(move |chunk| pruned.may_match(chunk))
+}
+
+/// Whether the plan adds up tables and corrections. Otherwise one scan counts all spans, and joins the split traces.
+pub(crate) fn reads_tables(plan: &Plan, snapshot: &Snapshot, context: &QueryContext) -> bool {
+    plan.exact.is_none() && can_judge_tables(plan, snapshot, context)
 }
 
 /// Whether tables give the counts of the spans that the reader sees.
@@ -124,42 +127,93 @@ pub async fn answer(
     query: &CountsPlan,
     context: &QueryContext,
 ) -> Result<(Counts, ScanStats)> {
+    let mut uncorrected = gather(snapshot, query, context).await?;
+    let mut all = Corrections::default();
+    if reads_tables(&query.plan, snapshot, context) {
+        let scanned = BTreeSet::from_iter(uncorrected.of_blocks.scanned.iter().map(|record| record.id));
+        all = corrections(snapshot, &query.plan, Some(&scanned), context).await?;
+    }
+    all.add_of_leaders(snapshot, &mut uncorrected.stats);
+    complete(uncorrected, all, snapshot, &query.plan, context).await
+}
+
+/// [`answer`] for a leader's snapshot. Its corrections go to the coordinating node separately, because they subtract from blocks.
+#[boxed::future]
+pub(crate) async fn answer_as_leader(
+    snapshot: &Arc<Snapshot>,
+    query: &CountsPlan,
+    context: &QueryContext,
+) -> Result<(Counts, ScanStats)> {
+    let uncorrected = gather(snapshot, query, context).await?;
+    complete(uncorrected, Corrections::default(), snapshot, &query.plan, context).await
+}
+
+/// The counts of all blocks and live spans, before their corrections.
+struct Uncorrected {
+    /// Has the live and the scanned spans.
+    sums: Arc<CountSums>,
+    of_blocks: stored::Outcome,
+    stats: ScanStats,
+}
+
+#[boxed::future]
+async fn gather(snapshot: &Arc<Snapshot>, query: &CountsPlan, context: &QueryContext) -> Result<Uncorrected> {
     let (sums, scan) = sums(query, snapshot, context);
     let plan = &query.plan;
+    let reads_tables = reads_tables(plan, snapshot, context);
     let mut scanned = Snapshot::clone(snapshot);
+    let mut stats = ScanStats::default();
+    if reads_tables {
+        let tails = TailReading {
+            snapshot,
+            query,
+            sums: &sums,
+            context,
+        };
+        // The tails come first, while the counters are close to this snapshot.
+        stats = Box::pin(tails.add_all()).await?;
+        scanned.tails.clear();
+    }
     let mut of_blocks = stored::Outcome::default();
-    if plan.exact.is_none() {
-        // Tables cannot leave out a hidden trace. The tails come first, while the counters are close to this snapshot.
-        if snapshot.hidden.is_empty() && can_judge_tables(plan, snapshot, context) {
-            let tails = TailReading {
-                snapshot,
-                plan,
-                sums: &sums,
-                context,
-            };
-            for (_, tail) in &mut scanned.tails {
-                *tail = Box::pin(tails.add(tail)).await?;
-            }
-        }
+    // A leader that joins its traces scans all blocks that hold them.
+    if plan.exact.is_none() && snapshot.only_in_blocks.is_none() {
         of_blocks = Box::pin(stored::read(snapshot, plan, context)).await?;
-        scanned.view = Arc::new(snapshot.view.only(&of_blocks.scanned));
+        if reads_tables || of_blocks.left_out_until.is_some() {
+            scanned.view = Arc::new(snapshot.view.only_with_indexes(&of_blocks.scanned));
+            scanned.judged_at = None;
+        }
     }
     let remote_plan = RemotePlan::Counts(query.clone());
     let into = Arc::clone(&sums);
     let merge = move |found: Counts, budget: &Budget| into.merge(&found, budget);
     let scan = scan.with_remote(move || remote_plan.clone(), merge);
-    let mut stats = of_blocks.stats;
-    stats.add(
-        scan.run(&Arc::new(scanned), SplitTraceHandling::Join, None, context)
-            .await?,
-    );
+    stats.add(std::mem::take(&mut of_blocks.stats));
+    stats.add(Box::pin(scan.run(&Arc::new(scanned), SplitTraceHandling::Join, None, context)).await?);
+    Ok(Uncorrected { sums, of_blocks, stats })
+}
+
+/// Adds everything up, and reports what the result lacks.
+#[boxed::future]
+async fn complete(
+    uncorrected: Uncorrected,
+    corrections: Corrections<Counts>,
+    snapshot: &Snapshot,
+    plan: &Plan,
+    context: &QueryContext,
+) -> Result<(Counts, ScanStats)> {
+    let Uncorrected {
+        sums,
+        of_blocks,
+        mut stats,
+    } = uncorrected;
     let other_rules_until = of_blocks.other_rules_until;
     let first_step = other_rules_until
         .filter(|_| plan.needs_same_rules)
         .map(|until| plan.first_step_after(until));
     let stored_sums = of_blocks.sums;
-    let finishing = move |budget: &Budget| finish(&sums, stored_sums, first_step, budget);
-    let mut counts = context.compute(&snapshot.tenant, finishing).await?;
+    let own_plan = plan.clone();
+    let finishing = move |budget: &Budget| finish(&sums, stored_sums, corrections, &own_plan, first_step, budget);
+    let (mut counts, provisional_from) = context.compute(&snapshot.tenant, finishing).await?;
     counts.complete_from_unix_nanos = of_blocks.left_out_until.max(other_rules_until).unwrap_or(0);
     stats.missing.extend(other_rules_until.map(|until| {
         summarised_before(
@@ -174,16 +228,20 @@ pub async fn answer(
             "traces are thinned, so a row lacks the hours in which none of its traces was kept",
         )
     }));
+    stats.missing.extend(provisional_from.map(provisional_note));
     Ok((counts, stats))
 }
 
-/// The sum of all parts, without the steps before `first_step`. Only the result stays charged to the budget.
+/// The sum of all parts without the steps before `first_step`, and the time from which it is provisional. Only the result stays
+/// charged to the budget.
 fn finish(
     sums: &CountSums,
     stored_sums: Vec<Arc<StoredSum>>,
+    corrections: Corrections<Counts>,
+    plan: &Plan,
     first_step: Option<u32>,
     budget: &Budget,
-) -> query::Result<Counts> {
+) -> query::Result<(Counts, Option<u64>)> {
     let mut counts = sums.finish(budget)?;
     let held = counts.heap_bytes() + stored_sums.iter().map(|sum| sum.counts.heap_bytes()).sum::<usize>();
     for stored in stored_sums {
@@ -192,6 +250,10 @@ fn finish(
             table.add(added.clone());
         }
     }
+    let largest_table = counts.tables.iter().map(Table::heap_bytes).max().unwrap_or(0);
+    let copy = budget.reserve(if corrections.list.is_empty() { 0 } else { largest_table })?;
+    let provisional_from = corrected::apply(corrections, &mut counts, plan);
+    drop(copy);
     counts.fold_names();
     for (table, first) in counts.tables.iter_mut().filter_map(|table| Some((table, first_step?))) {
         let mut later = Sum::default();
@@ -200,7 +262,7 @@ fn finish(
     }
     budget.release(held);
     budget.hold(counts.heap_bytes())?;
-    Ok(counts)
+    Ok((counts, provisional_from))
 }
 
 fn summarised_before(unix_nanos: u64, reason: &str) -> Reason {
@@ -226,30 +288,54 @@ fn lacks_names(counts: &Counts) -> bool {
         || subjects.any(|subject| subject.is_unlisted)
 }
 
-/// Adds the tables of a tail's parts. Each counts by itself, as it will once it is a block.
+/// Adds the counts of the tails. Each live table and spooled block counts by itself, as it will once it is a block.
 struct TailReading<'a> {
     snapshot: &'a Snapshot,
-    plan: &'a Plan,
+    query: &'a CountsPlan,
     sums: &'a Arc<CountSums>,
     context: &'a QueryContext,
 }
 
 impl TailReading<'_> {
-    /// Returns the parts that have to be scanned.
-    async fn add(&self, tail: &Tail) -> Result<Tail> {
-        let mut scanned = Tail::default();
-        let range = window(self.plan);
+    async fn add_all(&self) -> Result<ScanStats> {
+        let mut stats = ScanStats::default();
+        for (shard, tail) in &self.snapshot.tails {
+            for part in Box::pin(self.add_tables(tail)).await? {
+                let alone = Arc::new(Snapshot {
+                    tails: vec![(Arc::clone(shard), part)],
+                    hidden: Arc::clone(&self.snapshot.hidden),
+                    ..Snapshot::of_blocks(Arc::default(), &self.snapshot.tenant)
+                });
+                let scan = scan_into(self.sums, self.query);
+                stats.add(Box::pin(scan.run(&alone, SplitTraceHandling::Join, None, self.context)).await?);
+            }
+        }
+        Ok(stats)
+    }
+
+    /// Returns the parts that have to be scanned instead.
+    async fn add_tables(&self, tail: &Tail) -> Result<Vec<Tail>> {
+        // Tables cannot leave out a hidden trace.
+        let has_hidden = !self.snapshot.hidden.is_empty();
+        let range = window(&self.query.plan);
+        let mut scanned = Vec::new();
         for table in &tail.chunks {
             let extent = table.extent();
             let is_in_range = extent.min_start_unix_nanos <= range.end_unix_nanos
                 && range.start_unix_nanos <= extent.max_end_unix_nanos;
-            if is_in_range && !self.add_live(table.clone()).await? {
-                scanned.chunks.push(table.clone());
+            if is_in_range && (has_hidden || !self.add_live(table.clone()).await?) {
+                scanned.push(Tail {
+                    chunks: vec![table.clone()],
+                    ..Tail::default()
+                });
             }
         }
         for block in &tail.spooled {
-            if !self.add_spooled(block).await? {
-                scanned.spooled.push(Arc::clone(block));
+            if has_hidden || !self.add_spooled(block).await? {
+                scanned.push(Tail {
+                    spooled: vec![Arc::clone(block)],
+                    ..Tail::default()
+                });
             }
         }
         Ok(scanned)
@@ -258,7 +344,7 @@ impl TailReading<'_> {
     /// False if nothing was added.
     async fn add_live(&self, table: LiveTable) -> query::Result<bool> {
         let sums = Arc::clone(self.sums);
-        let plan = self.plan.clone();
+        let plan = self.query.plan.clone();
         let caches = Arc::clone(&self.context.caches);
         let adding = self.context.compute(&self.snapshot.tenant, move |budget| {
             let budget = &budget.without_pause();
@@ -277,11 +363,16 @@ impl TailReading<'_> {
     /// As [`TailReading::add_live`].
     async fn add_spooled(&self, block: &SpooledBlock) -> query::Result<bool> {
         let tenant = &self.snapshot.tenant;
-        let Ok(Some(stored)) = self.context.blocks.spooled_counts(block, tenant, self.plan).await else {
+        let Ok(Some(stored)) = self
+            .context
+            .blocks
+            .spooled_counts(block, tenant, &self.query.plan)
+            .await
+        else {
             return Ok(false);
         };
         let sums = Arc::clone(self.sums);
-        let plan = self.plan.clone();
+        let plan = self.query.plan.clone();
         let adding = self.context.compute(tenant, move |budget| {
             let is_judged = !(stored.is_lossy && sums.lacks_spans);
             if !plan.accepts(stored.rules(), budget.rules().id()) || stored.lacks_details() || !is_judged {

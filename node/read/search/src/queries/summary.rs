@@ -2,21 +2,21 @@
 //!
 //! ```text
 //! blocks in the window ─► by day, from rollups and blocks ─► sum of the day, cached ─┬► MetricsPartial
-//! live and spooled spans, blocks whose traces do not add up ─► scan ─────────────────┤
-//! the edges of an instant query, which are no whole cells ─► scan ───────────────────┘
+//! live and spooled spans ─► scan ────────────────────────────────────────────────────┤
+//! the edges of an instant query, which are no whole cells ─► scan ───────────────────┤
+//! split traces whose pieces do not add up ─► corrections ────────────────────────────┘
 //! ```
 //! A cached sum lists its blocks. Newer blocks are added to it, and it is recomputed if one of its blocks was removed,
 //! so merges and deletions need not invalidate anything.
 //!
-//! Invariants: the series equal those of a scan, within the bounds of `scanned_blocks`; every block that is not counted is
-//! reported.
+//! Invariant: the series equal those of a scan, or the answer says why they do not.
 
+mod corrected;
 pub mod edges;
 mod erased_services;
 mod hidden_traces;
-mod scanned_blocks;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use block::summary::model_usage::Caveats;
@@ -32,10 +32,10 @@ use shard::indexes::rollups::{Need, Source};
 use shard::read::cache::{Key, Kind, Stored};
 use summaries::{Binning, DayKey, DaySum, Decoder, Flaws};
 
+pub(crate) use self::corrected::of_tails as corrections_of_tails;
 use self::edges::Division;
 pub use self::erased_services::ErasedServices;
 pub(crate) use self::hidden_traces::may_hold_hidden;
-pub(crate) use self::scanned_blocks::ScannedBlocks;
 use crate::chunk::TableChunk;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
@@ -112,7 +112,6 @@ pub async fn answer(
         let (mut legs, mut stats) = (Vec::new(), ScanStats::default());
         let division = Division::of(snapshot, &plan, context.budget.limits());
         stats.missing.extend(division.note());
-        let scanned = Box::pin(ScannedBlocks::new(snapshot, &plan, context).choose(&mut stats)).await?;
         let (mut uncounted, erased) = (0, ErasedServices::new(&snapshot.hidden_by));
         let needs_names = pipelines.iter().any(|pipeline| pipeline.needs_names);
         let named = Vec::from_iter(
@@ -130,7 +129,6 @@ pub async fn answer(
             };
             let summing = Summing {
                 snapshot,
-                scanned: &scanned,
                 erased: &erased,
                 pipeline,
                 intervals,
@@ -173,15 +171,9 @@ pub async fn answer(
         answer.partial.merge(MetricsPartial { legs }, series_max);
         answer.stats.add(stats);
 
-        let rest = Snapshot {
-            // These blocks come without the lists of long traces.
-            judged_at: None,
-            ..snapshot.with_blocks(scanned.iter().filter_map(|id| snapshot.view.block(*id)))
-        };
-        let mut parts = vec![measure_live(rest, &plan, context).await?];
+        let mut parts = vec![measure_live(snapshot.without_blocks(), &plan, context).await?];
         for edge in division.edges {
-            let blocks = snapshot.blocks_in(edge).filter(|record| !scanned.contains(&record.id));
-            let blocks = Arc::new(snapshot.with_blocks(blocks).without_tails());
+            let blocks = Arc::new(Snapshot::clone(snapshot).without_tails());
             parts.push(measure(&blocks, &Arc::new(plan.over(edge)), context, None).await?);
         }
         for mut part in parts {
@@ -189,6 +181,8 @@ pub async fn answer(
             answer.partial.merge(part.partial, series_max);
             answer.stats.add(part.stats);
         }
+        let summed = division.summed.map(|intervals| intervals.window());
+        corrected::apply(&mut answer, snapshot, &plan, summed, context).await?;
     }
     let note = widening_note(snapshots, requested, &plan.intervals());
     answer
@@ -228,8 +222,6 @@ impl Key for DaySumKey {
 /// Evaluates one pipeline over the summaries of one tenant's blocks.
 struct Summing<'a> {
     snapshot: &'a Snapshot,
-    /// The blocks that are left out.
-    scanned: &'a BTreeSet<BlockId>,
     erased: &'a ErasedServices,
     pipeline: &'a Arc<SummaryPipeline>,
     intervals: Intervals,
@@ -267,8 +259,7 @@ impl Day {
 impl Summing<'_> {
     async fn run(&self) -> Result<PipelineSum> {
         let mut by_day: BTreeMap<(u64, Binning), Vec<Arc<BlockRecord>>> = BTreeMap::new();
-        let in_window = self.snapshot.blocks_in(self.intervals.window());
-        for record in in_window.filter(|record| !self.scanned.contains(&record.id)) {
+        for record in self.snapshot.blocks_in(self.intervals.window()) {
             let key = (
                 record.ages_from_unix_nanos() / (24 * HOUR_NANOS),
                 Binning::of(&self.intervals, record),
@@ -368,7 +359,7 @@ impl Summing<'_> {
         let is_still_valid = |id: &BlockId| match binning {
             // Steps outside the window are skipped later, so a sliding window can reuse the cached sum of its first
             // day.
-            Binning::Steps(_) => self.snapshot.view.block(*id).is_some() && !self.scanned.contains(id),
+            Binning::Steps(_) => self.snapshot.view.block(*id).is_some(),
             Binning::All | Binning::Within(..) => records.binary_search_by_key(id, |record| record.id).is_ok(),
         };
         let cached = self

@@ -4,6 +4,7 @@ mod details;
 mod rollups;
 mod rules;
 mod sharing;
+mod splits;
 
 use std::sync::Arc;
 

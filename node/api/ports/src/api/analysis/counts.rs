@@ -14,7 +14,7 @@ use std::sync::Arc;
 use ::http::HeaderMap;
 use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Peer, Plan, Scanning, Table, Tally};
 use query::SearchPlan;
-use query::reason::Reason;
+use query::reason::{Code, Reason};
 use serde_json::{Value, json};
 
 use self::rows::Writer;
@@ -93,7 +93,8 @@ impl Api {
         };
         let near = self.count_plan(caller, of_named, None).await?;
         let peers = calls::peers_that_matter(&near.counts[Breakdown::Calls], plan.service.as_deref(), named);
-        Ok(peers.filter(|_| near.stats.missing.is_empty() && !near.has_few_spans))
+        let has_all_calls = near.stats.missing.iter().all(|reason| reason.code == Code::Provisional);
+        Ok(peers.filter(|_| has_all_calls && !near.has_few_spans))
     }
 
     /// Counts a plan, and again with longer steps if some of its range is stored only in coarser cells.

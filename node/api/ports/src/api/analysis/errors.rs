@@ -5,7 +5,7 @@ use counts::Breakdown;
 use error_groups::{Group, GroupId, History, Selection, Single, Window};
 use model::{SpanId, TraceId};
 use prost::Message as _;
-use query::reason::{Code, Reason};
+use query::reason::Reason;
 use serde::Serialize;
 use wire::tempopb::Trace;
 
@@ -155,7 +155,7 @@ impl Tables {
             Ok(history) => {
                 let reasons = history.stats.missing.iter();
                 reasons
-                    .filter(|reason| reason.code != Code::Summarised)
+                    .filter(|reason| !reason.leaves_counts_usable())
                     .cloned()
                     .collect()
             }

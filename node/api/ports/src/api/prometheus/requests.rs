@@ -9,7 +9,6 @@
 use ::http::HeaderMap;
 use counts::{Key, Plan, Series, Table, bucket_nanos};
 use model::weight::ONE;
-use query::reason::Code;
 use span_metrics::{Labels, Value};
 
 use super::page;
@@ -83,13 +82,13 @@ impl Api {
     }
 }
 
-/// An upgrade or an erasure must not stop the alerts, so counts without some names pass.
+/// An upgrade or an erasure must not stop the alerts, so counts without some names pass. So do provisional counts.
 fn complete(answer: CountsAnswer) -> Result<CountsAnswer, ApiError> {
     match answer
         .stats
         .missing
         .iter()
-        .find(|reason| reason.code != Code::Summarised)
+        .find(|reason| !reason.leaves_counts_usable())
     {
         Some(reason) => Err(ApiError::new(
             Kind::Unavailable,

@@ -150,7 +150,9 @@ impl Audience {
         series_max: u32,
     ) -> Result<MetricsAnswer, ApiError> {
         let reasons = reasons(&answer, series_max);
-        let is_whole = reasons.iter().all(|reason| reason.code == Code::Estimated);
+        let is_whole = reasons
+            .iter()
+            .all(|reason| matches!(reason.code, Code::Estimated | Code::Provisional));
         let is_instant = plan.intervals().is_instant();
         match self {
             Self::Program | Self::Page | Self::Viewer => {}

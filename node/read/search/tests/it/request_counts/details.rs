@@ -302,6 +302,30 @@ pub(super) async fn check(fixture: &Fixture, spans: &[Sent], plan: &Plan) {
     assert_eq!(stats.missing, Vec::<String>::new());
 }
 
+/// Compares detailed tables with the naive evaluator's, without the examples and times that a correction cannot subtract.
+pub(super) fn check_numbers(mut found: Counts, spans: &[Sent], step_minutes: u32) {
+    let all = Traces::of(&Vec::from_iter(spans));
+    let mut expected = all.counts(step_minutes, false);
+    for table in found.tables.iter_mut().chain(&mut expected.tables) {
+        let mut cells = Vec::new();
+        for series in table.series() {
+            let mut key = series.key.clone();
+            if all.has_consumer_between_services() && key.subject.is_some() {
+                key.name = Text::default();
+            }
+            for (step, mut tally) in series.points() {
+                tally.details = Some(Box::new(Details {
+                    total_nanos: tally.details.as_ref().map_or(0, |details| details.total_nanos),
+                    ..Details::default()
+                }));
+                cells.push((key.clone(), step, tally));
+            }
+        }
+        *table = Table::from_iter(cells);
+    }
+    assert_eq!(listed(&found), listed(&expected));
+}
+
 fn failed(trace: u8, message: &'static str) -> Sent {
     Sent {
         is_error: true,

@@ -85,6 +85,8 @@ kinds! {
     BlockAggregates "block_aggregates", Derived;
     DaySum "day_sum", Derived;
     CountSum "count_sum", Derived;
+    /// The difference between split traces counted whole and counted in pieces.
+    Correction "correction", Derived;
     /// The counts of a live table, which are reserved.
     LiveCounter "live_counter", Derived;
     /// The traces that the kept traces of a block link to.

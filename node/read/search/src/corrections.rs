@@ -1,0 +1,332 @@
+//! Corrects stored aggregates for split traces. It serves counts, error groups, TraceQL summaries and token counts alike.
+//!
+//! A block's tables count each piece of a trace as if it were the whole trace. For a block B and any way of counting f:
+//!
+//! ```text
+//! correction(B) = f(earlier pieces and B's pieces together) − f(earlier pieces) − f(B's pieces)
+//! answer        = stored tables + corrections
+//! ```
+//! The sum telescopes to f(whole trace) for any number of pieces. Live spans come last, and their leader corrects them.
+//! `overlap` finds the blocks that share traces, `counting` reads their pieces, and `measures` has each f.
+//!
+//! Invariants:
+//! - A query uses every cached correction. It computes the others only if the catalog shows that they are cheap enough.
+//! - An answer that lacks a correction says from which time on it is provisional.
+//! - Nothing is stored, so a mistake never becomes permanent.
+
+mod counting;
+pub(crate) mod measures;
+mod overlap;
+mod planning;
+
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use model::{BlockId, TenantId};
+use query::budget::Limits;
+use query::codec::{Codec, Malformed, decode};
+use query::reason::{Code, Reason};
+use query::source::TimeRange;
+use shard::read::cache::{Key, Kind, Pool, Stored};
+
+use self::counting::Failure;
+use self::measures::{CountsMeasure, DependenceMeasure, Measure};
+pub(crate) use self::overlap::Overlap;
+use self::overlap::cost_of;
+use self::planning::LongTraceIndex;
+pub(crate) use self::planning::TailCounting;
+use crate::caches::shared_traces::PartKey;
+use crate::context::QueryContext;
+use crate::distributed::live_scan::MALFORMED;
+use crate::snapshot::{Snapshot, rfc3339};
+use crate::stats::ScanStats;
+
+/// The corrections that one query computes at the same time.
+const CONCURRENT_CORRECTIONS: usize = 4;
+/// Spans of the last five minutes may still be on their way, so an answer about earlier times does not wait for them.
+const IN_FLIGHT_NANOS: u64 = 5 * 60 * SECOND_NANOS;
+const SECOND_NANOS: u64 = 1_000_000_000;
+/// Prepared corrections take at most one part in this many of their pool.
+const PREPARED_POOL_PARTS: u64 = 4;
+
+/// The difference between some traces counted whole and counted in pieces.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Correction<T> {
+    pub(crate) added: T,
+    pub(crate) removed: T,
+}
+
+/// The corrections of one answer, or a leader's part of them.
+#[derive(Debug, Default)]
+pub(crate) struct Corrections<T> {
+    pub(crate) list: Vec<Correction<T>>,
+    /// The time from which some are missing, in unix nanoseconds.
+    pub(crate) provisional_from: Option<u64>,
+}
+
+impl<T: Codec> Codec for Correction<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.added.write(out);
+        self.removed.write(out);
+    }
+
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let (added, removed) = Codec::read(from)?;
+        Ok(Self { added, removed })
+    }
+}
+
+impl<T: Codec> Codec for Corrections<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.list.write(out);
+        self.provisional_from.write(out);
+    }
+
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let (list, provisional_from) = Codec::read(from)?;
+        Ok(Self { list, provisional_from })
+    }
+}
+
+impl<T: Codec> Corrections<T> {
+    pub(crate) fn encode(&self) -> Bytes {
+        query::codec::encode(self).into()
+    }
+
+    /// Adds the corrections that leaders have sent for their live spans.
+    pub(crate) fn add_of_leaders(&mut self, snapshot: &Snapshot, stats: &mut ScanStats) {
+        let results = snapshot.scanned.results.iter();
+        for result in results.filter(|result| !result.corrections.is_empty()) {
+            match decode::<Self>(&result.corrections) {
+                Ok(of_leader) => self.add(of_leader),
+                Err(Malformed) => stats.note_unavailable([MALFORMED.to_owned()]),
+            }
+        }
+    }
+
+    pub(crate) fn add(&mut self, other: Self) {
+        self.list.extend(other.list);
+        self.provisional_from = earlier(self.provisional_from, other.provisional_from);
+    }
+}
+
+pub(crate) fn earlier(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    one.into_iter().chain(other).min()
+}
+
+/// The mark of an answer that lacks corrections from this time on.
+pub(crate) fn provisional_note(unix_nanos: u64) -> Reason {
+    Code::Provisional.because(format!(
+        "the numbers from {} on are provisional, because some traces are still counted in separate pieces",
+        rfc3339(unix_nanos - unix_nanos % SECOND_NANOS)
+    ))
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct CorrectionKey {
+    tenant: TenantId,
+    /// The entry leaves the cache with the first of these blocks, or when one of these parts of the tails is flushed.
+    blocks: Vec<BlockId>,
+    parts: Vec<PartKey>,
+    /// A hash of the traces, and of the way in which their pieces are divided.
+    pieces: u128,
+    /// [`Measure::key`], which also determines the type of the value.
+    measure: String,
+}
+
+#[derive(Clone)]
+struct CachedCorrection {
+    correction: Arc<dyn Any + Send + Sync>,
+    bytes: usize,
+}
+
+impl CachedCorrection {
+    fn of<M: Measure>(self) -> Arc<Correction<M::Sum>> {
+        self.correction.downcast().expect("a measure's key determines its type")
+    }
+}
+
+impl Key for CorrectionKey {
+    type Value = CachedCorrection;
+    const KIND: Kind = Kind::Correction;
+
+    fn heap_bytes(&self, cached: &Self::Value) -> usize {
+        cached.bytes + size_of_val(self.blocks.as_slice()) + size_of_val(self.parts.as_slice()) + self.measure.len()
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        self.blocks.iter().all(|id| stored.has_block(*id)) && self.parts.iter().all(|part| part.is_unflushed(stored))
+    }
+}
+
+/// An overlap whose traces are known, and its correction.
+pub(crate) type Corrected<T> = (Overlap, Arc<Correction<T>>);
+
+/// Finds the corrections for one tenant's spans in one window.
+pub(crate) struct Corrector<'a> {
+    snapshot: &'a Snapshot,
+    context: &'a QueryContext,
+    window: TimeRange,
+    /// Empty unless [`Corrector::include_long_traces`] was called.
+    long: LongTraceIndex,
+    /// The cost of the corrections of all flushed blocks that wait for their merge, whether they are cached or not.
+    flushed_cost: u64,
+    /// The time from which corrections are missing, in unix nanoseconds.
+    pub(crate) provisional_from: Option<u64>,
+}
+
+impl<'a> Corrector<'a> {
+    pub(crate) fn new(snapshot: &'a Snapshot, window: TimeRange, context: &'a QueryContext) -> Self {
+        Self {
+            snapshot,
+            context,
+            window,
+            long: LongTraceIndex::default(),
+            flushed_cost: cost_of(&planning::of_flushed_blocks(snapshot)),
+            provisional_from: None,
+        }
+    }
+
+    fn limits(&self) -> &Limits {
+        self.context.budget.limits()
+    }
+
+    /// The corrections of `overlaps` that are cached or affordable. The others move [`Corrector::provisional_from`].
+    ///
+    /// Errors: the query was cancelled.
+    pub(crate) async fn correct<M: Measure>(
+        &mut self,
+        measure: &Arc<M>,
+        overlaps: Vec<Overlap>,
+    ) -> query::Result<Vec<Corrected<M::Sum>>> {
+        let mut found = Vec::new();
+        let mut of_merged = Vec::new();
+        let mut of_unmerged = Vec::new();
+        for overlap in overlaps {
+            let overlap = self.with_cached_traces(overlap);
+            if overlap.is_empty() {
+                continue;
+            }
+            let key = overlap.key(&self.snapshot.tenant, measure.key());
+            match key.and_then(|key| self.context.caches.get(&key)) {
+                Some(cached) => found.push((overlap, cached.of::<M>())),
+                None if overlap.is_unmerged => of_unmerged.push(overlap),
+                None => of_merged.push(overlap),
+            }
+        }
+        // Each group is computed entirely or not at all, because a part of it would take time and leave the answer provisional.
+        for (group, cost_min) in [(of_merged, 0), (of_unmerged, self.flushed_cost)] {
+            if cost_of(&group).max(cost_min) > M::cost_max(self.limits()) {
+                group.iter().for_each(|overlap| self.skip(overlap));
+                continue;
+            }
+            let loading = Vec::from_iter(
+                group
+                    .iter()
+                    .map(|overlap| Box::pin(self.load(measure, overlap.clone()))),
+            );
+            let loaded: Vec<_> = futures::stream::iter(loading)
+                .buffered(CONCURRENT_CORRECTIONS)
+                .collect()
+                .await;
+            self.context.budget.check()?;
+            for (overlap, loaded) in group.iter().zip(loaded) {
+                match loaded {
+                    Ok(Some((overlap, cached))) => found.push((overlap, cached.of::<M>())),
+                    Ok(None) => {}
+                    Err(Failure(reason)) => {
+                        tracing::debug!(reason, "split traces stay uncorrected");
+                        self.mark_from(overlap.start_unix_nanos());
+                    }
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Computes a correction, unless it is cached or another query is computing it. `None` if no trace is split after all.
+    async fn load<M: Measure>(
+        &self,
+        measure: &Arc<M>,
+        overlap: Overlap,
+    ) -> Result<Option<(Overlap, CachedCorrection)>, Failure> {
+        let overlap = Box::pin(self.with_traces(overlap)).await?;
+        let key = overlap.key(&self.snapshot.tenant, measure.key());
+        let Some(key) = key.filter(|_| !overlap.is_empty()) else {
+            return Ok(None);
+        };
+        let computing = async {
+            let correction = counting::correction(Arc::clone(measure), &overlap, self.snapshot, self.context).await?;
+            Ok::<_, Failure>(CachedCorrection {
+                bytes: size_of_val(&correction) + M::heap_bytes(&correction.added) + M::heap_bytes(&correction.removed),
+                correction: Arc::new(correction),
+            })
+        };
+        let cached = self.context.caches.get_or_load(key, Box::pin(computing)).await?;
+        Ok(Some((overlap, cached)))
+    }
+
+    fn skip(&mut self, overlap: &Overlap) {
+        if overlap.is_unmerged {
+            self.skip_spans_from(overlap.start_unix_nanos());
+        } else {
+            self.mark_from(overlap.start_unix_nanos());
+        }
+    }
+
+    /// Leaves out the correction of new spans that start at or after this time. Earlier times are then counted as if those
+    /// spans had not arrived yet, which needs no mark while late spans are still to be expected.
+    fn skip_spans_from(&mut self, unix_nanos: u64) {
+        let arrivals = self.snapshot.blocks().map(|record| record.arrived_unix_nanos());
+        let in_flight_from = arrivals.max().unwrap_or(0).saturating_sub(IN_FLIGHT_NANOS);
+        if unix_nanos <= self.window.end_unix_nanos || unix_nanos < in_flight_from {
+            self.mark_from(unix_nanos);
+        }
+    }
+
+    fn mark_from(&mut self, unix_nanos: u64) {
+        let from = unix_nanos
+            .min(self.window.end_unix_nanos)
+            .max(self.window.start_unix_nanos);
+        self.provisional_from = earlier(self.provisional_from, Some(from));
+    }
+}
+
+/// Caches the corrections of a tenant that has more of them than a query would compute, newest first, while `goes_on` is true.
+/// It leaves out the flushed blocks that begin after `flushed_until`, in unix nanoseconds, because a merge soon replaces them.
+///
+/// Cancel: the finished corrections stay cached.
+#[boxed::future]
+pub async fn prepare(
+    snapshot: &Snapshot,
+    flushed_until: u64,
+    context: &QueryContext,
+    goes_on: &(dyn Fn() -> bool + Sync),
+) {
+    let mut corrector = Corrector::new(snapshot, TimeRange::ALWAYS, context);
+    corrector.include_long_traces().await;
+    let mut overlaps = corrector.overlaps_of_blocks(&BTreeSet::new());
+    if cost_of(&overlaps) <= CountsMeasure::cost_max(corrector.limits()) {
+        return;
+    }
+    overlaps.retain(|overlap| !overlap.is_unmerged || overlap.start_unix_nanos() <= flushed_until);
+    overlaps.sort_by_cached_key(|overlap| std::cmp::Reverse(overlap.arrived_unix_nanos()));
+    let counts = Arc::new(CountsMeasure::new(&snapshot.tenant, context));
+    let dependence = Arc::new(DependenceMeasure);
+    let bytes_max = context.caches.capacity(Pool::Derived) / PREPARED_POOL_PARTS;
+    let mut bytes = 0;
+    for overlap in overlaps {
+        if bytes > bytes_max || !goes_on() {
+            return;
+        }
+        // After a failure the queries mark their answers, and the next round tries again.
+        if let Ok(Some((overlap, of_counts))) = Box::pin(corrector.load(&counts, overlap)).await
+            && let Ok(Some((_, of_dependence))) = Box::pin(corrector.load(&dependence, overlap)).await
+        {
+            bytes += (of_counts.bytes + of_dependence.bytes) as u64;
+        }
+    }
+}

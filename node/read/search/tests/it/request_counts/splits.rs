@@ -1,0 +1,494 @@
+//! Property test: a trace counts the same wherever its spans are stored, or the answer says that it is provisional.
+//!
+//! Spans are sent in any order and any number of times, some with their error in a separate part, and some hours after their
+//! parents. Between the batches the head is spooled, flushed, merged and rolled up. At last the blocks are thinned.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use catalog::Settlement;
+use counts::{Breakdown, Counts, MINUTE_NANOS, Plan, Table};
+use opentelemetry_proto::tonic::trace::v1::Span;
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::TestRunner;
+use query::budget::{Budget, Limits};
+use query::counting::CountsPlan;
+use query::metrics::Intervals;
+use query::reason::{Code, Reason};
+use query::view::View;
+use search::context::QueryContext;
+use search::distributed::live_scan::ScannedTails;
+use search::distributed::remote_plan::RemotePlan;
+use search::snapshot::Snapshot;
+use shard::compaction::Rewrite;
+use shard::read::cache::Kind;
+
+use super::{
+    CLIENT, START, Sent, VIEWS, any_spans, count, details, has_callees_on_both_sides, listed, naive, plan, rewrite,
+    server,
+};
+use crate::fixture::{Fixture, NOW, metrics_plan, request, span, text, trace_id};
+use crate::stand_ins::DAY;
+
+const BATCHES: usize = 5;
+const CASES: u32 = 40;
+/// With this `query_bytes_max`, a query affords the correction of two small blocks, and not that of three.
+const LOW_BYTES_MAX: u64 = 360_000;
+/// The counts are checked for this many minutes. Model calls come later, because the naive evaluator of counts lacks them.
+const COUNTED_MINUTES: u32 = 300;
+
+const QUERIES: [&str; 7] = [
+    "{ } | count_over_time() by (status, name)",
+    "{ nestedSetParent < 0 } | rate() by (resource.service.name)",
+    "{ status != error } | quantile_over_time(duration, .5)",
+    "{ status = error } | histogram_over_time(duration)",
+    "{ } | max_over_time(duration) by (status)",
+    "{ } | sum_over_time(llm:inputTokens) by (resource.service.name, llm:model)",
+    "{ llm:model != nil } | count_over_time()",
+];
+
+/// The step that follows a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Nothing,
+    Spool,
+    Flush,
+    /// The block's record lacks its list of split traces.
+    FlushUnlisted,
+    Merge,
+    RollUp,
+}
+
+/// A span, with a bit for each batch that has it.
+#[derive(Debug, Clone)]
+struct Delivery {
+    span: Sent,
+    batches: u8,
+    /// If it is not 0, the span's error is in a separate part, which these batches have.
+    batches_of_error: u8,
+}
+
+impl Delivery {
+    /// The rows in these batches.
+    fn rows(&self, batches: u8) -> Vec<Sent> {
+        let main = Sent {
+            is_error: self.span.is_error && self.batches_of_error == 0,
+            ..self.span.clone()
+        };
+        let error = Sent {
+            is_running: true,
+            ..self.span.clone()
+        };
+        let rows = [(self.batches, main), (self.batches_of_error, error)].into_iter();
+        rows.filter(|(own, _)| own & batches != 0).map(|(_, row)| row).collect()
+    }
+
+    /// The span that the rows of these batches make.
+    fn folded(&self, batches: u8) -> Option<Sent> {
+        let rows = self.rows(batches);
+        Some(Sent {
+            is_error: rows.iter().any(|row| row.is_error),
+            is_running: rows.iter().all(|row| row.is_running),
+            ..rows.first()?.clone()
+        })
+    }
+}
+
+#[derive(Debug, Clone)]
+struct Case {
+    deliveries: Vec<Delivery>,
+    /// Each with a bit for each batch that has it.
+    model_calls: Vec<(Span, u8)>,
+    steps: [Step; BATCHES],
+    step_minutes: u32,
+    /// Whether some spans begin three hours after their parents.
+    has_long_traces: bool,
+    has_leader: bool,
+    view: Option<&'static str>,
+}
+
+fn any_batches() -> impl Strategy<Value = u8> {
+    let once = (0..BATCHES).prop_map(|batch| 1_u8 << batch);
+    prop_oneof![3 => once, 1 => 1..1_u8 << BATCHES]
+}
+
+/// Two traces in which a proxy and an SDK both record one call, and its tokens arrive late.
+fn model_calls() -> Vec<Span> {
+    let start = START + u64::from(COUNTED_MINUTES + 20) * MINUTE_NANOS;
+    let mut spans = Vec::new();
+    for trace in [20, 21] {
+        let call = |id: u8, model: &str| Span {
+            start_time_unix_nano: start,
+            end_time_unix_nano: start + 1_000,
+            attributes: vec![text("gen_ai.request.model", model.to_owned())],
+            ..span(trace, id, 0, 0, 2 + id)
+        };
+        let tokens = text("gen_ai.usage.input_tokens", trace.to_string());
+        let mut outer = call(0, "fast");
+        outer.attributes.push(tokens.clone());
+        let late_tokens = Span {
+            end_time_unix_nano: 0,
+            attributes: vec![tokens],
+            ..call(1, "large")
+        };
+        spans.extend([outer, call(1, "large"), late_tokens]);
+    }
+    spans
+}
+
+fn any_case() -> impl Strategy<Value = Case> {
+    use Step::{Flush, FlushUnlisted, Merge, Nothing, RollUp, Spool};
+    let step = select(vec![
+        Nothing,
+        Spool,
+        Flush,
+        Flush,
+        Flush,
+        FlushUnlisted,
+        Merge,
+        Merge,
+        RollUp,
+    ]);
+    let arrivals = prop::collection::vec((any_batches(), prop::option::of(any_batches()), 0..4_u8), 40);
+    let spans = (any_spans(), arrivals, prop::collection::vec(any_batches(), 6));
+    let view = select(vec![None, None, None, Some(VIEWS[0]), Some(VIEWS[1])]);
+    let reading = (
+        select(vec![1_u32, 5, 60]),
+        prop::bool::weighted(0.25),
+        any::<bool>(),
+        view,
+    );
+    (spans, prop::array::uniform5(step), reading).prop_map(|(spans, steps, reading)| {
+        let (spans, arrivals, batches_of_calls) = spans;
+        let (step_minutes, has_long_traces, has_leader, view) = reading;
+        let mut deliveries = Vec::new();
+        for ((mut span, _), (batches, batches_of_error, delay)) in spans.into_iter().zip(arrivals) {
+            if has_long_traces && delay == 0 {
+                span.minute += 180;
+            }
+            deliveries.push(Delivery {
+                batches,
+                batches_of_error: batches_of_error.filter(|_| span.is_error).unwrap_or(0),
+                span,
+            });
+        }
+        Case {
+            deliveries,
+            model_calls: model_calls().into_iter().zip(batches_of_calls).collect(),
+            steps,
+            step_minutes,
+            has_long_traces,
+            has_leader,
+            view,
+        }
+    })
+}
+
+/// The answers so far.
+#[derive(Debug, Default)]
+struct Tally {
+    exact: Cell<u32>,
+    provisional: Cell<u32>,
+}
+
+impl Tally {
+    /// Whether the answer has to be exact. No other mark is allowed.
+    fn is_unmarked(&self, missing: &[Reason]) -> bool {
+        assert!(
+            missing.iter().all(|reason| reason.code == Code::Provisional),
+            "{missing:?}"
+        );
+        let counter = if missing.is_empty() {
+            &self.exact
+        } else {
+            &self.provisional
+        };
+        counter.update(|answers| answers + 1);
+        missing.is_empty()
+    }
+}
+
+struct Run<'a> {
+    case: &'a Case,
+    limits: Limits,
+    tally: &'a Tally,
+    split: Fixture,
+    /// Has all spans in one live table, and is scanned. Other tests compare such scans with the naive evaluator of TraceQL.
+    whole: Fixture,
+}
+
+impl Run<'_> {
+    /// The snapshot that the coordinating node has for a plan.
+    async fn snapshot(&self, plan: RemotePlan) -> (Arc<Snapshot>, QueryContext) {
+        let snapshot = self.split.snapshot().await;
+        let context = self.split.context(Budget::new(self.limits));
+        if !self.case.has_leader {
+            return (snapshot, context);
+        }
+        let of_leader = self.split.context(Budget::new(self.limits));
+        let result = search::distributed::live_worker::run(Snapshot::clone(&snapshot), &plan, &of_leader).await;
+        let coordinating = Snapshot {
+            scanned: Arc::new(ScannedTails::new(vec![result.unwrap()], &Budget::default()).unwrap()),
+            ..Snapshot::of_blocks(Arc::clone(&snapshot.view), &snapshot.tenant)
+        };
+        (Arc::new(coordinating), context)
+    }
+
+    async fn counts(&self, breakdowns: &[Breakdown], step_minutes: u32) -> (Counts, Vec<Reason>) {
+        let plan = Plan {
+            steps: COUNTED_MINUTES / step_minutes,
+            breakdowns: breakdowns.into(),
+            ..plan(step_minutes)
+        };
+        let query = CountsPlan { plan, filter: None };
+        let (snapshot, context) = Box::pin(self.snapshot(RemotePlan::Counts(query.clone()))).await;
+        let answer = search::queries::request_counts::answer(&snapshot, &query, &context).await;
+        let (counts, stats) = answer.unwrap();
+        (counts, stats.missing)
+    }
+
+    async fn check_counts(&self, spans: &[Sent]) {
+        let Case { step_minutes, view, .. } = *self.case;
+        let (mut found, missing) = self.counts(&Breakdown::BASIC, step_minutes).await;
+        let mut expected = naive(spans, step_minutes, view.is_some());
+        if view.is_some() && has_callees_on_both_sides(spans) {
+            found[Breakdown::Calls] = Table::default();
+            expected[Breakdown::Calls] = Table::default();
+        }
+        if self.tally.is_unmarked(&missing) {
+            assert_eq!(listed(&found), listed(&expected));
+        }
+        let (found, missing) = self.counts(&Breakdown::DETAILED, step_minutes).await;
+        if view.is_none() && self.tally.is_unmarked(&missing) {
+            details::check_numbers(found, spans, step_minutes);
+        }
+    }
+
+    async fn check_traceql(&self, queries: &[&str]) {
+        let range = Intervals::range(START - DAY, START + DAY, 60 * MINUTE_NANOS).unwrap();
+        let instant = Intervals::instant(START + MINUTE_NANOS, START + DAY).unwrap();
+        for (query, intervals) in queries.iter().zip([range, instant].into_iter().cycle()) {
+            let query = format!("{query} with (exemplars=false)");
+            let mut plan = metrics_plan(&query, intervals).into_long_range();
+            if let Some(view) = &self.split.view {
+                plan = plan.within(view);
+            }
+            let Some(widened) = search::queries::summary::widened(&[], &plan).unwrap() else {
+                assert!(self.split.view.is_some(), "{query}");
+                continue;
+            };
+            let (snapshot, context) = Box::pin(self.snapshot(RemotePlan::LiveMetrics(widened))).await;
+            let answer = search::queries::summary::answer(&[snapshot], &plan, &context).await;
+            let (plan, answer) = answer.unwrap().unwrap();
+            if self.tally.is_unmarked(&answer.stats.missing) {
+                let found = answer.partial.finish(&plan, &context.budget).unwrap();
+                let (expected, _) = self.whole.measure(&query, plan.intervals()).await;
+                // The debug text makes two absent values equal, which are NaN.
+                assert_eq!(format!("{found:?}"), format!("{expected:?}"), "{query}");
+            }
+        }
+    }
+
+    fn send(&mut self, batch: u8) {
+        let rows = self.case.deliveries.iter().flat_map(|delivery| delivery.rows(batch));
+        let mut body = Vec::from_iter(rows.flat_map(|row| row.body()));
+        for (call, _) in self.case.model_calls.iter().filter(|(_, batches)| batches & batch != 0) {
+            body.extend(request(std::slice::from_ref(call)));
+        }
+        if !body.is_empty() {
+            self.split.send_body(&body);
+            self.whole.send_body(&body);
+        }
+    }
+
+    async fn take(&self, step: Step) {
+        let fixture = &self.split;
+        match step {
+            Step::Nothing if !self.case.has_long_traces => return,
+            Step::Spool if !self.case.has_long_traces => {
+                fixture.flusher.cut().await.unwrap();
+                return;
+            }
+            _ => fixture.flush().await,
+        }
+        let newest = fixture.snapshot().await.blocks().last().map(|record| record.id);
+        match (step, newest) {
+            (Step::FlushUnlisted, Some(block)) => fixture.unlist(block),
+            (Step::Merge, _) => _ = fixture.merge().await,
+            (Step::RollUp, Some(_)) => fixture.roll_up(1).await,
+            _ => {}
+        }
+        // A long trace is whole only once its parts are flushed and listed.
+        fixture.find_long_traces().await;
+    }
+
+    async fn check(&mut self) {
+        let view = self
+            .case
+            .view
+            .map(|spans| Arc::new(View::new(vec![(spans.to_owned(), Vec::new())]).unwrap()));
+        self.split.view.clone_from(&view);
+        self.whole.view = view;
+        let mut spans = Vec::new();
+        for (at, step) in self.case.steps.into_iter().enumerate() {
+            self.send(1 << at);
+            Box::pin(self.take(step)).await;
+            let sent = self
+                .case
+                .deliveries
+                .iter()
+                .filter_map(|delivery| delivery.folded((2 << at) - 1));
+            spans = sent.collect();
+            Box::pin(self.check_counts(&spans)).await;
+            Box::pin(self.check_traceql(&QUERIES)).await;
+        }
+        self.split.flush().await;
+        while self.split.merge().await {
+            Box::pin(self.check_counts(&spans)).await;
+        }
+        let keeps = Arc::new(|trace: &model::TraceId| *trace == trace_id(0));
+        rewrite(&self.split, Rewrite::Thin { keeps }).await;
+        if self.case.view.is_none() {
+            let (found, missing) = self.counts(&[Breakdown::Services], 60).await;
+            let mut expected = Counts::default();
+            expected[Breakdown::Services] = std::mem::take(&mut naive(&spans, 60, false)[Breakdown::Services]);
+            assert_eq!((listed(&found), missing), (listed(&expected), Vec::new()));
+            Box::pin(self.check_traceql(&QUERIES[2..3])).await;
+        }
+    }
+}
+
+/// The share of the answers that are provisional.
+fn provisional_share(limits: Limits) -> f64 {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let tally = Tally::default();
+    let outcome = TestRunner::new(ProptestConfig::with_cases(CASES)).run(&any_case(), |case| {
+        runtime.block_on(Box::pin(async {
+            let mut run = Run {
+                case: &case,
+                limits,
+                tally: &tally,
+                split: Fixture::new(),
+                whole: Fixture::new(),
+            };
+            run.check().await;
+        }));
+        Ok(())
+    });
+    outcome.unwrap();
+    f64::from(tally.provisional.get()) / f64::from(tally.provisional.get() + tally.exact.get())
+}
+
+#[test]
+fn split_traces_count_as_whole_ones() {
+    // A maximum is provisional if a late error has moved its span to another series.
+    let share = provisional_share(Limits::default());
+    assert!(share < 0.02, "{share}");
+}
+
+#[test]
+fn with_a_low_budget_an_answer_is_exact_or_provisional() {
+    let share = provisional_share(Limits {
+        bytes_max: LOW_BYTES_MAX,
+        ..Limits::default()
+    });
+    assert!((0.05..0.6).contains(&share), "{share}");
+}
+
+/// A failed call of service 0 to service 1. The callee's span is flushed first.
+async fn with_a_failure_in_two_blocks() -> Fixture {
+    let failed = |id, kind, service| Sent {
+        kind,
+        service,
+        is_error: true,
+        ..server(0, id, "pay")
+    };
+    let mut fixture = Fixture::new();
+    for spans in [
+        vec![failed(3, super::SERVER, 1)],
+        vec![failed(1, super::SERVER, 0), failed(2, CLIENT, 0)],
+    ] {
+        fixture.send_body(&Vec::from_iter(spans.iter().flat_map(Sent::body)));
+        fixture.flush().await;
+    }
+    fixture
+}
+
+/// The errors that began in each service, and the reasons why the answer is partial.
+async fn origins(fixture: &Fixture) -> (Vec<(String, u64)>, Vec<Reason>) {
+    let of_errors = Plan {
+        breakdowns: vec![Breakdown::Errors],
+        ..plan(60)
+    };
+    let (counts, stats) = count(fixture, of_errors).await;
+    let mut by_service = BTreeMap::<String, u64>::new();
+    for series in counts[Breakdown::Errors].series() {
+        if series
+            .key
+            .subject
+            .as_ref()
+            .is_some_and(|subject| subject.origin.is_some())
+        {
+            *by_service.entry(series.key.service.name().to_owned()).or_default() += series.total().spans;
+        }
+    }
+    (by_service.into_iter().collect(), stats.missing)
+}
+
+fn only_in_the_callee() -> (Vec<(String, u64)>, Vec<Reason>) {
+    (vec![("s1".to_owned(), 1)], Vec::new())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_that_a_flush_has_cut_begins_only_in_the_callee() {
+    assert_eq!(
+        origins(&with_a_failure_in_two_blocks().await).await,
+        only_in_the_callee()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_correction_that_is_too_large_for_a_query_is_provisional_until_it_is_prepared() {
+    let fixture = with_a_failure_in_two_blocks().await;
+    let oldest = fixture.snapshot().await.blocks().next().unwrap().id;
+    fixture.change_record(oldest, |record| record.spans = 10_000_000);
+    let context = fixture.context(Budget::default());
+    // The first round leaves the flushed block to its merge, because its spans are too recent.
+    for flushed_until in [START, NOW] {
+        let (by_service, missing) = origins(&fixture).await;
+        assert_eq!((by_service.len(), missing[0].code), (2, Code::Provisional));
+        assert!(missing[0].contains("from 2023-11-06T00:07:00Z on"), "{missing:?}");
+        search::corrections::prepare(&*fixture.snapshot().await, flushed_until, &context, &|| true).await;
+    }
+    assert_eq!(origins(&fixture).await, only_in_the_callee());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_correction_is_kept_when_a_merge_passes_the_other_piece_to_a_new_seam() {
+    let fixture = with_a_failure_in_two_blocks().await;
+    for _ in 0..2 {
+        // Each change gives the block a new id, as a merge does.
+        let smaller = fixture
+            .snapshot()
+            .await
+            .blocks()
+            .min_by_key(|record| record.spans)
+            .unwrap()
+            .id;
+        fixture.change_record(smaller, |record| {
+            record.extent.settlement = Settlement::Seam { holders: Vec::new() };
+        });
+        assert_eq!(origins(&fixture).await, only_in_the_callee());
+        assert_eq!(fixture.caches.usage(Kind::Correction).misses, 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn merged_blocks_need_no_correction() {
+    let fixture = with_a_failure_in_two_blocks().await;
+    while fixture.merge().await {}
+    assert_eq!(origins(&fixture).await, only_in_the_callee());
+    assert_eq!(fixture.caches.usage(Kind::Correction).misses, 0);
+}
