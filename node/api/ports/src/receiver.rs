@@ -19,6 +19,7 @@ mod logs;
 pub mod otlp_grpc;
 pub mod otlp_http;
 pub mod sampling;
+mod sampling_rates;
 mod signals;
 pub(crate) mod xray;
 pub(crate) mod zipkin;
@@ -32,7 +33,7 @@ use compat::Converted;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use model::{Clock, TenantId};
-use settings::{ByteSize, LimitSettings, Role};
+use settings::{ByteSize, LimitSettings, Role, SpanMetricsSettings};
 use wire::inflate::{Encoding, InflateLimits, inflate};
 
 use crate::api::server::ports::Ports;
@@ -67,6 +68,7 @@ pub struct Receiver {
     pub(crate) access: Arc<Access>,
     pub(crate) limits: Arc<ArcSwap<LimitSettings>>,
     redaction: Arc<Redactors>,
+    span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
     pub(crate) in_flight: Arc<InFlight>,
     pub(crate) rates: RateLimiter,
     pub(crate) body_limits: BodyLimits,
@@ -105,6 +107,7 @@ impl Receiver {
             access: Arc::clone(&context.access),
             limits: Arc::clone(&context.limits),
             redaction: Arc::clone(&context.redaction),
+            span_metrics: Arc::clone(&context.span_metrics),
             in_flight: InFlight::new(context.budgets.in_flight.bytes()),
             rates: RateLimiter::default(),
             body_limits: BodyLimits::from(listen),

@@ -8,7 +8,6 @@
 pub mod duplicates;
 pub mod recent;
 mod running_totals;
-pub mod ties;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,8 +1,16 @@
 //! Adjusted counts: how many spans a span stands for after its sender's sampling.
 //!
 //! Senders that sample by OpenTelemetry's rules write the rejection threshold into `tracestate`
-//! (<https://opentelemetry.io/docs/specs/otel/trace/tracestate-probability-sampling/>). Weights are fixed-point
-//! integers, so that sums do not depend on their order.
+//! (<https://opentelemetry.io/docs/specs/otel/trace/tracestate-probability-sampling/>). A rate that a sender states in an
+//! attribute is added to `tracestate` at ingestion, as [`Rates`]. So a stored span's weight does not depend on any setting.
+//!
+//! Weights are fixed-point integers, so that sums do not depend on their order.
+
+mod rates;
+mod rows;
+
+pub use self::rates::{JAEGER_RATE_KEY, Rates};
+pub use self::rows::RowWeights;
 
 /// The fixed-point weight of an unsampled span.
 pub const ONE: u64 = 1 << 14;
@@ -13,9 +21,17 @@ const _: () = assert!(HEAVIEST.checked_mul(u32::MAX as u64).is_some());
 /// Hex digits of a rejection threshold; a shorter one omits trailing zeros.
 const THRESHOLD_DIGITS: usize = 14;
 
-/// The weight that a `tracestate` gives. `None` if it has no valid threshold, or if its explicit randomness (`rv`) lies below
-/// the threshold: that sampler would have dropped the span, so the threshold was copied from another trace or is made up.
+/// The weight that a `tracestate` gives to its own span. A span that states its sampling in several ways is weighted once.
 pub fn of_trace_state(trace_state: &[u8]) -> Option<u64> {
+    of_threshold(trace_state).or_else(|| {
+        let rates = Rates::read(trace_state)?;
+        of_probability(rates.of_span.or(rates.of_trace)?)
+    })
+}
+
+/// The weight by the sender's threshold. `None` if the `tracestate` has no valid one, or if its explicit randomness (`rv`) lies below
+/// the threshold: that sampler would have dropped the span, so the threshold was copied from another trace or is made up.
+pub fn of_threshold(trace_state: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(trace_state).ok()?;
     let ot_value = text.split(',').find_map(|member| member.trim().strip_prefix("ot="))?;
     let field = |name: &str| ot_value.split(';').find_map(|pair| pair.strip_prefix(name));

@@ -142,6 +142,18 @@ impl SpanMetricsSettings {
         generator
     }
 
+    /// The attributes that hold the sampling rates of the tenant's spans. Unlike [`Self::of`], it is cheap enough for each request.
+    pub fn multiplier_keys(&self, tenant: &str) -> Vec<String> {
+        let patch = self.tenants.get(tenant);
+        let of_spans = patch.and_then(|patch| patch.span_metrics.as_ref()?.span_multiplier_key.as_ref());
+        let of_edges = patch.and_then(|patch| patch.service_graphs.as_ref()?.span_multiplier_key.as_ref());
+        let keys = [
+            of_spans.unwrap_or(&self.defaults.span_metrics.span_multiplier_key),
+            of_edges.unwrap_or(&self.defaults.service_graphs.span_multiplier_key),
+        ];
+        keys.into_iter().filter(|key| !key.is_empty()).cloned().collect()
+    }
+
     /// Where this tenant's metrics are sent.
     pub fn remote_write_of(&self, tenant: &str) -> &[RemoteWriteSettings] {
         let own = self.tenants.get(tenant).and_then(|patch| patch.remote_write.as_deref());

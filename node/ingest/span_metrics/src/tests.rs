@@ -189,20 +189,19 @@ fn every_operation_has_its_series() {
 
 #[test]
 fn spans_are_weighted_by_their_sampling_probability() {
-    let tenth = vec![("sampled", Attribute::Double(0.1))];
-    for (trace_state, attributes, weight) in [
-        ("ot=th:c", vec![], 4.0),
-        ("ot=th:8", vec![], 2.0),
-        ("ot=th:0", vec![], 1.0),
-        ("", tenth.clone(), 10.0),
-        ("ot=th:c", tenth, 4.0),
+    for (trace_state, weight) in [
+        ("ot=th:c", 4.0),
+        ("ot=th:8", 2.0),
+        ("ot=th:0", 1.0),
+        ("vivace=span:0.1", 10.0),
+        ("vivace=span:0.1,ot=th:c", 4.0),
+        ("vivace=trace:0.1", 1.0),
     ] {
         let mut options = span_options();
         options.generator.span_metrics.span_multiplier_key = "sampled".to_owned();
         let mut fixture = Fixture::new(options);
         let sampled = Span {
             trace_state,
-            attributes,
             ..span(1, 0, "shop", "a", SERVER, 0, 500)
         };
         let mut table = SpanTable::new();

@@ -1,25 +1,28 @@
 //! Sampling weights: the number of original spans that each row of a slice represents.
 
-use model::weight::{HEAVIEST, ONE, of_probability, of_trace_state};
-use model::{SpanTable, ValueRef, ValueType};
+use model::SpanTable;
+use model::weight::{HEAVIEST, ONE, Rates, of_probability, of_threshold};
 
-use crate::resource::Resource;
-
-/// The configured sources of sampling weights.
+/// The configured sources of sampling weights. The rate of a whole trace is none, because spans count as they arrive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WeightRule {
     /// The sampling threshold in `tracestate`.
-    trace_state: bool,
-    /// Without a threshold: the attribute that holds the probability with which the span was kept.
-    multiplier_key: Option<Box<str>>,
+    threshold: bool,
+    /// Without a threshold: the rate that the receiver has read from the attribute `span_multiplier_key`.
+    span_rate: bool,
 }
 
 impl WeightRule {
-    pub(crate) fn new(trace_state: bool, multiplier_key: &str) -> Self {
+    pub(crate) fn new(threshold: bool, multiplier_key: &str) -> Self {
         Self {
-            trace_state,
-            multiplier_key: (!multiplier_key.is_empty()).then(|| multiplier_key.into()),
+            threshold,
+            span_rate: !multiplier_key.is_empty(),
         }
+    }
+
+    fn weight(&self, trace_state: &[u8]) -> Option<u64> {
+        let by_threshold = self.threshold.then(|| of_threshold(trace_state)).flatten();
+        by_threshold.or_else(|| of_probability(Rates::read(trace_state).filter(|_| self.span_rate)?.of_span?))
     }
 }
 
@@ -33,50 +36,10 @@ pub(crate) struct Weights {
 impl Weights {
     pub(crate) fn read(&mut self, rule: &WeightRule, table: &SpanTable, start: u32, end: u32) {
         self.parts.clear();
-        if let Some(key) = &rule.multiplier_key {
-            self.read_multipliers(key, table, start, end);
-        }
         let states = table.trace_state();
-        let with_state = within(states.rows(), start, end);
-        if rule.trace_state {
-            for at in with_state {
-                if let (Some(row), Some(parts)) = (states.rows().get(at), of_trace_state(states.at(at))) {
-                    self.set(row - start, end - start, parts);
-                }
-            }
-        }
-    }
-
-    fn read_multipliers(&mut self, key: &str, table: &SpanTable, start: u32, end: u32) {
-        // Most tables have few resources, and a resource's rows are adjacent.
-        let mut last = None;
-        for row in start..end {
-            let resource = table.resource().get(row as usize).copied().unwrap_or_default();
-            let parts = match last {
-                Some((known, parts)) if known == resource => parts,
-                _ => {
-                    let resource = Resource::read(table.resources().get(resource));
-                    resource.get(key).and_then(|text| of_probability(text.parse().ok()?))
-                }
-            };
-            last = Some((resource, parts));
-            if let Some(parts) = parts {
+        for at in within(states.rows(), start, end) {
+            if let (Some(row), Some(parts)) = (states.rows().get(at), rule.weight(states.at(at))) {
                 self.set(row - start, end - start, parts);
-            }
-        }
-        for value_type in [ValueType::Double, ValueType::Int] {
-            let Some(column) = table.attribute(key.as_bytes(), value_type) else {
-                continue;
-            };
-            for at in within(column.rows(), start, end) {
-                let probability = match column.value_at(at) {
-                    Some(ValueRef::Double(value)) => value,
-                    Some(ValueRef::Int(value)) => value as f64,
-                    _ => continue,
-                };
-                if let (Some(row), Some(parts)) = (column.rows().get(at), of_probability(probability)) {
-                    self.set(row - start, end - start, parts);
-                }
             }
         }
     }

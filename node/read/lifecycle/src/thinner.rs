@@ -22,8 +22,8 @@ use shard::indexes::long_traces::oldest_unjoined;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
 
 use crate::{
-    HOUR_NANOS, Host, LOST_CLASSIFICATION, classification_of, copies, is_large, kept, long_traces_among, nanos, pause, percent,
-    reads_classification, tombstones,
+    HOUR_NANOS, Host, LOST_CLASSIFICATION, classification_of, copies, is_large, kept, long_traces_among, nanos, pause,
+    percent, reads_classification, tombstones,
 };
 
 /// Finds blocks that are due, and thins them. Used on the ring's leader.

@@ -7,11 +7,10 @@ use counts::definitions::resource_keys;
 use counts::{
     Breakdown, Counter, Counts, ExactSteps, Observation, Plan, RulesId, Scanning, Table, TextPass, TextSource,
 };
-use model::weight::{ONE, of_trace_state};
 use model::{ByteReader, Scope, SpanId, TraceId};
 
 use crate::budget::{Budget, Reservation};
-use crate::classification::{Presented, ROW_BYTES, text_of, values_of};
+use crate::classification::{Presented, ROW_BYTES, values_of};
 use crate::codec::{Codec, Malformed};
 use crate::error::Result;
 use crate::source::{Chunk, ColumnRef, TimeRange};
@@ -115,13 +114,7 @@ pub fn count_into(
     let matches = filter.as_ref().map(|filter| reader.matches(filter)).transpose()?;
     let is_selected = matches.map(|matches| with_callers(&matches, &presented));
     rows.retain(|row| presented.positions[*row as usize] != NONE);
-    let states = reader.group(&[ColumnRef::TraceState], &rows)?;
-    let weights = Vec::from_iter(
-        states
-            .values
-            .iter()
-            .map(|state| of_trace_state(text_of(&state[0])).unwrap_or(ONE)),
-    );
+    let weights = reader.weights()?;
     let mut observations = vec![Observation::default(); presented.spans.len()];
     for row in rows.iter().map(|row| *row as usize) {
         let position = presented.positions[row] as usize;
@@ -133,7 +126,7 @@ pub fn count_into(
             trace: traces.ids[traces.ordinals[row] as usize],
             resource: numbers[resources.of_row[row] as usize],
             time: steps[row].filter(|_| is_selected.as_ref().is_none_or(|is_selected| is_selected[position])),
-            weight: weights[states.of_row[row] as usize],
+            weight: weights.of(row as u32),
         };
     }
     let present = match has_examples {

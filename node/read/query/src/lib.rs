@@ -43,6 +43,7 @@ pub mod answer;
 pub mod ast;
 pub mod budget;
 mod check;
+mod chunk_weights;
 pub mod classification;
 pub mod codec;
 pub mod counting;

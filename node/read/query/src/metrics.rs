@@ -384,6 +384,11 @@ impl MetricsPlan {
         self.reads_parts || self.counts_running || self.collects()
     }
 
+    /// Whether spans count with their senders' sampling weights.
+    pub fn extrapolates(&self) -> bool {
+        self.extrapolates
+    }
+
     /// The query as text, from which [`crate::parse()`] gives the same query.
     pub fn text(&self) -> &str {
         &self.text

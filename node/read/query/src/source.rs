@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use model::column::{ColumnCow, Dict, DictView, Seconds, Sorted, Verdict};
 pub use model::column::{ColumnRef, Note};
+use model::weight::RowWeights;
 use model::{Scope, TraceId};
 
 use crate::error::Result;
@@ -291,6 +292,11 @@ pub trait Chunk: Send + Sync {
 
     /// The physical columns of a column; empty when no row has it.
     fn read_column(&self, read: ColumnRead<'_>) -> Result<Vec<ColumnCow<'_>>>;
+
+    /// The sampling weight of each row. A span may have it from the root of its trace, so a chunk that hides rows overrides this.
+    fn weights(&self, reuse: Reuse) -> Result<RowWeights> {
+        crate::chunk_weights::read(self, reuse)
+    }
 
     /// False only if no row has this value in this column (Bloom filters, dictionaries, min and max). Must be cheap: it
     /// is called before anything is read. Trace ids and span ids are hex text. A row also has the number or boolean that

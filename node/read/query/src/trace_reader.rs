@@ -8,6 +8,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use model::Scope;
 use model::column::{ColumnCow, Dict, Rows, Values};
+use model::weight::RowWeights;
 
 use crate::SearchPlan;
 use crate::budget::Budget;
@@ -63,6 +64,11 @@ impl<'c> TraceReader<'c> {
             ctx,
             reuse: Reuse::Once,
         }
+    }
+
+    /// See [`Chunk::weights`].
+    pub fn weights(&self) -> Result<RowWeights> {
+        self.ctx.chunk.weights(self.reuse)
     }
 
     /// For a caller that caches its result in the chunk ([`Chunk::remember`]): the columns are not cached beside it.

@@ -12,3 +12,4 @@ pub(crate) mod scan_plan;
 pub(crate) mod split_set;
 pub(crate) mod stage;
 pub(crate) mod tail_parts;
+pub(crate) mod trace_rates;

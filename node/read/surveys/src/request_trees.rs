@@ -5,7 +5,7 @@ use std::sync::Arc;
 use classifier::Role;
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
-use model::weight::{ONE, of_trace_state};
+use model::weight::{ONE, RowWeights};
 use model::{SpanId, TraceId};
 use query::budget::{Budget, Reservation};
 use query::classification::Classified;
@@ -17,7 +17,6 @@ use twox_hash::XxHash3_64;
 
 use crate::Matches;
 use comparison::critical_path::{CriticalPath, Timing};
-use comparison::facts::text;
 use comparison::templates::{has_statement, statement, statement_columns};
 use comparison::timings::Timings;
 
@@ -221,7 +220,7 @@ struct Reducer<'a, 'c> {
     classified: Classified,
     /// By row.
     labels: HashMap<u32, Arc<Label>>,
-    weights: HashMap<u32, u64>,
+    weights: RowWeights,
     path: CriticalPath,
 }
 
@@ -286,14 +285,7 @@ impl<'a, 'c> Reducer<'a, 'c> {
         }
         drop(distinct);
 
-        let states = reader.group(&[ColumnRef::TraceState], &rows)?;
-        let weight_of =
-            |row: u32| of_trace_state(text(&states.values[states.of_row[row as usize] as usize][0]).as_bytes());
-        let weights = subtrees
-            .iter()
-            .map(|subtree| subtree.spans[0].row)
-            .map(|row| (row, weight_of(row).unwrap_or(ONE)))
-            .collect();
+        let weights = reader.weights()?;
         Ok(Self {
             reader,
             timings,
@@ -312,7 +304,7 @@ impl<'a, 'c> Reducer<'a, 'c> {
             start_unix_nanos: self.timings.start(first),
             duration_nanos: self.timings.of(first, &self.classified).duration,
             release: self.timings.pod(first).label().to_owned(),
-            weight: self.weights[&first] as f64 / ONE as f64,
+            weight: self.weights.of(first) as f64 / ONE as f64,
             branches: self.branches(&subtree.spans)?,
         })
     }

@@ -67,6 +67,7 @@ mod replay;
 mod resharding;
 mod restore;
 mod revision;
+mod sampling_rates;
 mod shown_and_found;
 mod sign_in;
 mod single_node;

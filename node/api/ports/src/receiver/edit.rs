@@ -1,4 +1,5 @@
-//! The edits of a request before it is stored: outlines are removed, resources get their owners, and secrets are redacted.
+//! The edits of a request before it is stored: outlines are removed, resources get their owners, secrets are redacted, and
+//! sampling rates are recorded.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use model::ShardId;
 use redaction::EditError;
 use wire::ingest::{IngestLimits, scan};
 
-use super::{INLINE_BYTES_MAX, Receiver};
+use super::{INLINE_BYTES_MAX, Receiver, sampling_rates};
 use access::Sender;
 use backend::api_error::{ApiError, Kind};
 use net::admission::Permit;
@@ -31,9 +32,7 @@ impl Receiver {
         let (redactor, fixed) = (self.redaction.for_spans(&sender.tenant)?, sender.resource.clone());
         let view_keys = self.access.view_keys(&sender.tenant);
         let has_owner = fixed.is_some() || view_keys.is_some();
-        if redactor.is_none() && !has_owner {
-            return Ok((message, outlines));
-        }
+        let rate_keys = self.span_metrics.load().multiplier_keys(sender.tenant.as_str());
         let (bytes, rules) = (message.len(), redactor.as_ref().map(Arc::clone));
         let sent = message.clone();
         let edit = move || -> Result<_, EditError> {
@@ -44,7 +43,10 @@ impl Receiver {
             };
             let mut hits = vec![0; rules.as_ref().map_or(0, |rules| rules.labels().count())];
             let redacted = rules.map(|rules| rules.request(&message, |hit| hits[hit.rule] += 1));
-            Ok((redacted.transpose()?.flatten().map_or(message, Bytes::from), hits))
+            let message = redacted.transpose()?.flatten().map_or(message, Bytes::from);
+            // Later steps refuse a malformed request.
+            let with_rates = sampling_rates::record(&message, &rate_keys).unwrap_or_default();
+            Ok((with_rates.map_or(message, Bytes::from), hits))
         };
         let work = move || edit().map_err(|error| refusal(error, &sent));
         let edited = if bytes <= INLINE_BYTES_MAX {

@@ -172,7 +172,8 @@ limits! {
         enable_instance_label: bool = true,
         /// Which spans count.
         filter_policies: Vec<FilterPolicy> = Vec::new(),
-        /// Attribute that holds the probability with which a span was sampled; it counts as 1/value. Empty: none.
+        /// Attribute that holds the probability with which a span was sampled. A new span counts as 1/value, also in TraceQL metrics and
+        /// in the counts of the web UI. Empty: none.
         span_multiplier_key: String = String::new(),
         /// Weigh spans by the sampling threshold in their `tracestate`.
         enable_tracestate_span_multiplier: bool = true,
@@ -204,7 +205,8 @@ limits! {
         enable_messaging_system_latency_histogram: bool = false,
         /// Which spans count.
         filter_policies: Vec<FilterPolicy> = Vec::new(),
-        /// Attribute that holds the probability with which a span was sampled; it counts as 1/value. Empty: none.
+        /// Attribute that holds the probability with which a span was sampled. A new span counts as 1/value, also in TraceQL metrics and
+        /// in the counts of the web UI. Empty: none.
         span_multiplier_key: String = String::new(),
         /// Weigh spans by the sampling threshold in their `tracestate`.
         enable_tracestate_span_multiplier: bool = true,

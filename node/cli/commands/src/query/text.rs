@@ -165,7 +165,12 @@ async fn scan(node: &ApiClient, text: &Operation, args: &QueryArgs, accept: &str
         thinning_note.unwrap_or_default()
     );
     let advice = all.traces.is_empty().then_some(advice);
-    Ok(Fetched { body, missing, provisional: None, advice })
+    Ok(Fetched {
+        body,
+        missing,
+        provisional: None,
+        advice,
+    })
 }
 
 /// A line on a terminal's standard error, from the first second on. Dropping it clears the line.

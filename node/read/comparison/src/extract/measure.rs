@@ -1,7 +1,7 @@
 //! Reduces the spans of each request to its calls and times, and adds the facts that the other steps find.
 
 use hashbrown::HashMap;
-use model::weight::{ONE, of_trace_state};
+use model::weight::ONE;
 use query::Result;
 use query::classification::Classified;
 use query::source::{ColumnRef, Expected};
@@ -127,16 +127,9 @@ impl Extraction<'_> {
 
     /// As in counts, a request has the weight of its first span.
     fn read_sampling_weights(&mut self) -> Result<()> {
-        let firsts = Vec::from_iter(self.extents.iter().map(|extent| self.spans[extent.start].row));
-        let mut rows = firsts.clone();
-        rows.sort_unstable();
-        let states = self.reader.group(&[ColumnRef::TraceState], &rows)?;
-        let weights = Vec::from_iter(states.values.iter().map(|state| match &state[0] {
-            Static::Str(state) => of_trace_state(state.as_bytes()).unwrap_or(ONE),
-            _ => ONE,
-        }));
-        for (request, row) in self.found.requests.rows.iter_mut().zip(firsts) {
-            request.sampling_weight = weights[states.of_row[row as usize] as usize] as f32 / ONE as f32;
+        let weights = self.reader.weights()?;
+        for (request, extent) in self.found.requests.rows.iter_mut().zip(&self.extents) {
+            request.sampling_weight = weights.of(self.spans[extent.start].row) as f32 / ONE as f32;
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use hashbrown::HashMap;
 use model::column::{ColumnView, DictView, Rows, Values, slice_at};
+use model::weight::RowWeights;
 use model::{Scope, Value};
 
 pub use self::value_counts::ValueCounts;
@@ -20,7 +21,6 @@ use super::Intervals;
 use super::groups::encode_field;
 use super::partial::GroupKey;
 use super::series_cells::SeriesCells;
-use super::weight::Weights;
 use crate::elements::Choices;
 use crate::engine::context::Context;
 use crate::engine::physical::{LogicalType, dict_value, value_at};
@@ -200,7 +200,7 @@ pub(crate) fn compare_rows(
     rows: &RowSet,
     selected: &RowSet,
     intervals: &Intervals,
-    weights: &Weights,
+    weights: &RowWeights,
 ) -> Result<Comparison> {
     let mut expected = Expected {
         traces: true,

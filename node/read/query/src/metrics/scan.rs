@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use model::column::{Rows, Values};
+use model::weight::RowWeights;
 use model::{SpanId, TraceId};
 
 use super::attributes::{Side, compare_rows};
@@ -17,7 +18,6 @@ use super::groups::{FEW_ROWS, group_rows};
 use super::partial::{LegPartial, MetricsPartial, seconds};
 use super::series_cells::{SeriesCells, only_interval, start_seconds};
 use super::tally::{Batch, Shape, Tally};
-use super::weight::Weights;
 use super::{Leg, MetricsPlan, Target};
 use crate::ast::Function;
 use crate::budget::{BATCH, Budget};
@@ -31,7 +31,7 @@ use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Expected, TimeRange};
+use crate::source::{Chunk, ColumnRef, Expected, Reuse, TimeRange};
 use crate::value::Static;
 
 /// One chunk's contribution to a metrics query.
@@ -207,6 +207,13 @@ fn measure_chunk(
         })
         .collect();
     Ok(found)
+}
+
+fn weights_of(ctx: &Context<'_>, plan: &MetricsPlan) -> Result<RowWeights> {
+    match plan.extrapolates {
+        true => ctx.chunk.weights(Reuse::Likely),
+        false => Ok(RowWeights::default()),
+    }
 }
 
 /// The ordinals of the split traces. They are all that matters in a chunk whose metadata rules out its whole traces.
@@ -404,12 +411,12 @@ fn measure(
             Some(Side::Selection) => rows.intersect_with(&selected),
         }
         if !rows.is_empty() {
-            let weights = Weights::new(ctx, plan.extrapolates)?;
+            let weights = weights_of(ctx, plan)?;
             partial.comparison = compare_rows(ctx, &rows, &selected, &plan.intervals, &weights)?;
         }
         return Ok(());
     }
-    let weights = Weights::new(ctx, plan.extrapolates)?;
+    let weights = weights_of(ctx, plan)?;
     let few = rows.few(FEW_ROWS);
     let source = match &leg.measured {
         None => Measure::Nothing,
@@ -497,7 +504,7 @@ fn tally_spans(
     series_cells: &SeriesCells<'_, '_>,
     (tally, groups): (&mut Tally, &[u32]),
     durations: Option<&Durations<'_>>,
-    weights: &Weights,
+    weights: &RowWeights,
 ) {
     let (first_slots, mut batch) = (series_cells.first_slots(tally), Batch::default());
     let mut nanos = Vec::new();

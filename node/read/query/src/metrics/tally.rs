@@ -10,13 +10,12 @@
 use std::hash::BuildHasherDefault;
 
 use hashbrown::HashMap;
-use model::weight::ONE;
+use model::weight::{ONE, RowWeights};
 
 use super::exemplars::{ExemplarCandidates, ExemplarTraces};
 use super::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
 use super::sketch::{NanosCodes, code};
 use super::tables::{Codes, DurationCodes, IntHasher, Log2Counts};
-use super::weight::Weights;
 use crate::ast::Function;
 use crate::budget::Budget;
 use crate::error::Result;
@@ -283,9 +282,9 @@ impl Tally {
         }
     }
 
-    pub(super) fn count(&mut self, batch: &Batch, weights: &Weights) {
-        match weights {
-            Weights::Unweighted => {
+    pub(super) fn count(&mut self, batch: &Batch, weights: &RowWeights) {
+        match weights.is_unweighted() {
+            true => {
                 let spans = self.spans.as_mut_slice();
                 for (at, slot) in batch.slots.iter().enumerate() {
                     // No overflow: a tally admits fewer rows than `u32::MAX`.
@@ -293,7 +292,7 @@ impl Tally {
                     *count = count.wrapping_add(1);
                 }
             }
-            Weights::FromTraceState(_) => {
+            false => {
                 for (slot, row) in batch.slots.iter().zip(&batch.rows) {
                     self.counts[*slot as usize] += weights.of(*row);
                 }
@@ -314,7 +313,7 @@ impl Tally {
     }
 
     /// Adds a span duration for each row of the batch; negative ones count as zero.
-    pub(super) fn measure(&mut self, batch: &Batch, durations: &[i64], weights: &Weights) {
+    pub(super) fn measure(&mut self, batch: &Batch, durations: &[i64], weights: &RowWeights) {
         let slots = || batch.slots.iter().zip(durations.iter().map(|nanos| (*nanos).max(0)));
         let weighted = || slots().zip(batch.rows.iter().map(|row| weights.of(*row)));
         let known = self.nanos.as_mut_slice();
@@ -328,8 +327,8 @@ impl Tally {
                 known.max = nanos;
             }
         }
-        match (self.kind, weights) {
-            (Kind::Quantile, Weights::Unweighted) => self.duration_codes.add(batch, durations),
+        match (self.kind, weights.is_unweighted()) {
+            (Kind::Quantile, true) => self.duration_codes.add(batch, durations),
             (Kind::Quantile, _) => {
                 let codes = NanosCodes::get();
                 for ((slot, nanos), weight) in weighted() {

@@ -4,14 +4,11 @@
 //! the query requests selects spans by hash, so every node selects the same ones, and scales the counts.
 
 use model::TraceId;
-use model::column::{DictView, Rows, Values, slice_at};
-use model::weight::{ONE, of_trace_state};
 
 use crate::ast::Hint;
 use crate::engine::context::Context;
 use crate::error::Result;
 use crate::rowset::RowSet;
-use crate::source::ColumnRef;
 use crate::value::Static;
 
 /// Query-time sampling: the fraction of the spans that is measured.
@@ -77,63 +74,4 @@ pub fn mix(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     x ^ (x >> 31)
-}
-
-/// Weights of the rows of a chunk.
-pub(crate) enum Weights {
-    /// Every span has weight one.
-    Unweighted,
-    /// By row, from `tracestate`.
-    FromTraceState(Vec<u64>),
-}
-
-impl Weights {
-    pub(crate) fn new(ctx: &Context<'_>, extrapolates: bool) -> Result<Weights> {
-        if !extrapolates {
-            return Ok(Weights::Unweighted);
-        }
-        let mut by_row = Vec::new();
-        for column in ctx.columns(&ColumnRef::TraceState)?.iter() {
-            let view = column.view();
-            // Neighbours mostly have the same text, which is parsed once.
-            let mut last = (&[][..], ONE);
-            let sparse = match view.rows {
-                Rows::All => None,
-                Rows::Sparse(rows) => Some(rows),
-            };
-            for at in 0..sparse.map_or(ctx.rows, <[u32]>::len) {
-                let text = text_at(&view.values, at);
-                if text != last.0 {
-                    last = (text, of_trace_state(text).unwrap_or(ONE));
-                }
-                if last.1 != ONE {
-                    by_row.resize(ctx.rows, ONE);
-                    by_row[sparse.map_or(at, |rows| rows[at] as usize)] = last.1;
-                }
-            }
-        }
-        Ok(match by_row.is_empty() {
-            true => Weights::Unweighted,
-            false => Weights::FromTraceState(by_row),
-        })
-    }
-
-    #[inline]
-    pub(crate) fn of(&self, row: u32) -> u64 {
-        match self {
-            Weights::Unweighted => ONE,
-            Weights::FromTraceState(by_row) => by_row[row as usize],
-        }
-    }
-}
-
-fn text_at<'v>(values: &Values<'v>, at: usize) -> &'v [u8] {
-    match *values {
-        Values::Bytes { offsets, bytes } => slice_at(offsets, bytes, at),
-        Values::Dict {
-            ids,
-            dict: DictView::Bytes { offsets, bytes },
-        } => ids.get(at).map_or(&[], |id| slice_at(offsets, bytes, *id as usize)),
-        _ => &[],
-    }
 }

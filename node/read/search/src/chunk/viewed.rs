@@ -8,7 +8,7 @@
 //! group's columns are cached under the view's key, and so is whatever operators derive from them.
 //!
 //! Invariant: only the prefetch, the pruning by metadata and the choice of traces to join see the stored chunk. No result
-//! depends on its foreign rows.
+//! depends on its foreign rows, except for the sampling rate that a root states for its whole trace.
 
 pub mod selection;
 mod values;
@@ -19,6 +19,7 @@ use std::sync::{Arc, OnceLock};
 
 use hashbrown::HashMap;
 use model::column::{Cell, Column, ColumnCow, Dict, OwnedValues, Seconds};
+use model::weight::RowWeights;
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::{Budget, Reservation};
@@ -317,6 +318,13 @@ impl Chunk for ViewedChunk<'_> {
 
     fn start_range(&self) -> TimeRange {
         self.inner.start_range()
+    }
+
+    fn weights(&self, _: Reuse) -> query::Result<RowWeights> {
+        let rows = self.selection.rows.iter().zip(&self.selection.grants);
+        // An outline shows nothing of its `tracestate`.
+        let own_rows = rows.map(|(row, grants)| (*grants != 0).then_some(*row));
+        Ok(self.inner.weights(Reuse::Once)?.of_rows(own_rows))
     }
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {

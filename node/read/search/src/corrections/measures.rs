@@ -96,12 +96,15 @@ pub(crate) struct Dependence {
     /// The spans of each trace. The pieces have more than the whole if one span has copies or parts in several of them.
     spans: BTreeMap<TraceId, u64>,
     with_model_calls: BTreeSet<TraceId>,
+    /// The traces whose root states the sampling rate of all their spans.
+    with_rates: BTreeSet<TraceId>,
 }
 
 impl Correction<Dependence> {
     /// The ascending traces whose spans may not add up, or whose spans and model calls may not.
     pub(crate) fn dependent_traces(&self, counts_model_calls: bool) -> Vec<TraceId> {
         let mut traces = BTreeSet::from_iter(self.removed.spans.keys().copied());
+        traces.extend(self.added.with_rates.iter().copied());
         if counts_model_calls {
             traces.extend(self.added.with_model_calls.iter().copied());
         }
@@ -125,7 +128,12 @@ impl Measure for DependenceMeasure {
         for (trace, spans) in traces.ids.iter().zip(spans) {
             *sum.spans.entry(*trace).or_default() += spans;
         }
-        let steps = TraceReader::new(chunk, budget).steps()?;
+        let reader = TraceReader::new(chunk, budget);
+        for row in reader.weights()?.roots() {
+            sum.with_rates
+                .insert(traces.ids[traces.ordinals[*row as usize] as usize]);
+        }
+        let steps = reader.steps()?;
         for (row, _) in steps.calls() {
             let ordinal = traces.ordinals[row as usize];
             sum.with_model_calls.insert(traces.ids[ordinal as usize]);
@@ -137,11 +145,13 @@ impl Measure for DependenceMeasure {
         let whole = std::mem::take(&mut added.spans);
         removed.spans.retain(|trace, spans| whole.get(trace) != Some(&*spans));
         added.with_model_calls.append(&mut removed.with_model_calls);
+        added.with_rates.append(&mut removed.with_rates);
     }
 
     fn heap_bytes(sum: &Dependence) -> usize {
         // The nodes of a tree are at least half full.
-        2 * (sum.spans.len() * size_of::<(TraceId, u64)>() + sum.with_model_calls.len() * size_of::<TraceId>())
+        2 * (sum.spans.len() * size_of::<(TraceId, u64)>()
+            + (sum.with_model_calls.len() + sum.with_rates.len()) * size_of::<TraceId>())
     }
 }
 

@@ -26,10 +26,10 @@ use super::measures::Measure;
 use super::overlap::{LivePart, Overlap, Side};
 use crate::caches::shared_traces::{FilteredBlock, of_pair, sharing_pairs};
 use crate::error::unreadable;
-use crate::plan::long_traces::overdue_since;
+use crate::plan::long_traces::{holders_of, overdue_since};
 use crate::plan::opening::{few_listed, read_filters};
-use crate::plan::parts;
 use crate::plan::tail_parts::{TailPart, live_times, shared_by_parts, shared_with_blocks, tail_parts};
+use crate::plan::{parts, trace_rates};
 use crate::snapshot::Snapshot;
 
 /// How the uncorrected answer has counted the live tables and spooled blocks of a snapshot.
@@ -172,17 +172,6 @@ fn with_earlier_blocks(
     overlaps
 }
 
-/// The blocks that may hold a part of these traces.
-fn holders_of(long: &LongTraces, snapshot: &Snapshot) -> Vec<Arc<BlockRecord>> {
-    let Some((start, end)) = long.extent() else {
-        return Vec::new();
-    };
-    let near = snapshot.blocks().filter(|record| record.overlaps(start, end));
-    near.filter(|record| record.spans > 0 && long.may_be_in(record))
-        .cloned()
-        .collect()
-}
-
 impl Corrector<'_> {
     /// Also corrects the traces whose pieces lie over an hour apart. Call it before the overlaps are listed.
     pub(crate) async fn include_long_traces(&mut self) {
@@ -199,7 +188,7 @@ impl Corrector<'_> {
     }
 
     /// [`Corrector::include_long_traces`] for an answer that counts each span by itself. Copies of a span have the same time, so
-    /// only a part of a span can change such an answer from over an hour away.
+    /// only a part of a span, or the sampling rate of a root, can change such an answer from over an hour away.
     pub(crate) async fn include_distant_parts(&mut self) {
         let provisional_from = self.provisional_from;
         self.include_long_traces().await;
@@ -209,10 +198,11 @@ impl Corrector<'_> {
         }
         let (start, end) = (self.window.start_unix_nanos, self.window.end_unix_nanos);
         let inside = LongTraces::of(&self.long.lists, |trace| trace.times.overlaps(start, end));
-        let with_parts = parts::with_parts(self.snapshot, holders_of(&inside, self.snapshot), self.context);
+        let holders = holders_of(&inside, self.snapshot);
+        let with_parts = parts::with_parts(self.snapshot, holders.clone(), self.context);
         let has_parts =
             with_parts.boxed().next().await.is_some() || parts::tails_have_parts(self.snapshot, self.context).await;
-        if !has_parts {
+        if !has_parts && !trace_rates::may_be_in_tails_or(holders, self.snapshot, self.context).await {
             self.long = LongTraceIndex::default();
         }
     }

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::BlockRecord;
-use futures::StreamExt as _;
 use hashbrown::{HashMap, HashSet};
 use model::column::Cell;
 use model::parts::kinds_agree;

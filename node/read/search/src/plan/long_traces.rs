@@ -2,8 +2,10 @@
 //!
 //! They count as split wherever they may lie. One that has a piece which may match is joined with all its parts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::BlockRecord;
 use hashbrown::HashSet;
 use query::source::TimeRange;
 use shard::indexes::long_traces::{LongTraces, OVERDUE, oldest_unjoined};
@@ -46,6 +48,17 @@ pub(crate) async fn select(
     LongTraces::of(&lists, |trace| {
         live.contains(&trace.id) || (!is_leader && trace.times.overlaps(start, end))
     })
+}
+
+/// The blocks that may hold a part of these traces.
+pub(crate) fn holders_of(long: &LongTraces, snapshot: &Snapshot) -> Vec<Arc<BlockRecord>> {
+    let Some((start, end)) = long.extent() else {
+        return Vec::new();
+    };
+    let near = snapshot.blocks().filter(|record| record.overlaps(start, end));
+    near.filter(|record| record.spans > 0 && long.may_be_in(record))
+        .cloned()
+        .collect()
 }
 
 /// The arrival of the oldest spans that were not searched for distant parts, if the job is overdue.

@@ -1,8 +1,8 @@
 //! Executes TraceQL metrics queries over every chunk of a snapshot.
 //!
 //! Threads add their chunks to one [`Accumulator`]. Split traces are left
-//! out of the chunks, joined and aggregated once: all of them if the plan needs whole traces or spans lie in parts, and
-//! otherwise only those with copies of a span ([`crate::execute::copies`]).
+//! out of the chunks, joined and aggregated once: all of them if the plan needs whole traces or a span may gain from another chunk,
+//! and otherwise only those with copies of a span ([`crate::execute::copies`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,9 +25,9 @@ use crate::execute::exemplars;
 use crate::execute::operator::{ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::plan::job::Job;
 use crate::plan::long_traces::Reach;
-use crate::plan::parts;
 use crate::plan::scan_plan::SplitTraceHandling;
 use crate::plan::stage::Piece;
+use crate::plan::{parts, trace_rates};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 
@@ -91,7 +91,9 @@ pub(crate) async fn joins_all(
     window: Option<TimeRange>,
     context: &QueryContext,
 ) -> bool {
-    plan.needs_whole_trace() || (plan.reads_parts() && parts::may_be_apart(snapshot, window, context).await)
+    plan.needs_whole_trace()
+        || (plan.reads_parts() && parts::may_be_apart(snapshot, window, context).await)
+        || (plan.extrapolates() && trace_rates::may_be_apart(snapshot, window, context).await)
 }
 
 /// Evaluates only `traces`, which are looked up by id.

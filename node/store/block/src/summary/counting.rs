@@ -1,5 +1,6 @@
 //! Counts the rows that a section gets, batch by batch, into its summaries.
 
+use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -13,10 +14,10 @@ use model::otlp::{attributes, span_field};
 use model::ownership::resource_message;
 use model::proto::write_bytes;
 use model::table::Interner;
-use model::weight::ONE;
+use model::weight::{ONE, RowWeights};
 
 use super::model_usage::ModelCalls;
-use super::request_counting::{RequestCounter, weights};
+use super::request_counting::RequestCounter;
 use super::totals::Totals;
 use super::{
     Details, Grain, Group, NAME_BYTES_MAX, OPERATIONS_MAX, Service, SpanSummaries, Summary, WEIGHTS_MAX, Weight,
@@ -70,9 +71,10 @@ impl RowCounter {
             self.counted = Some(self.take());
         }
         self.gathered_rows += layout.rows();
-        self.spans.add(sources, ids, layout)?;
+        let weights = weights_by_position(sources, layout);
+        self.spans.add(sources, ids, layout, &weights)?;
         self.calls.add(ModelCalls::count(sources, layout)?);
-        self.requests.add(sources, ids, layout)
+        self.requests.add(sources, ids, layout, &weights)
     }
 
     pub(crate) fn finish(mut self) -> SpanSummaries {
@@ -108,7 +110,7 @@ struct SpanCounter {
 type Counted = (u32, u32, i64);
 
 impl SpanCounter {
-    fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<()> {
+    fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout, weights: &RowWeights) -> Result<()> {
         let has_many_names = sources.iter().map(|rows| rows.names.len()).sum::<usize>() > OPERATIONS_MAX;
         let listed = has_many_names.then(|| listed_names(sources));
         for ((rows, ids), base) in sources.iter().zip(ids).zip(bases(sources)) {
@@ -123,8 +125,10 @@ impl SpanCounter {
                     .get(service(row) as usize)
                     .map_or(&Service::Unnamed, |group| &group.service)
             });
-            let (weights, mut names) = (weight_numbers(rows, &mut self.weights), vec![None; rows.names.len()]);
-            for (row, position) in layout.position[base as usize..][..rows.len()].iter().enumerate() {
+            let positions = &layout.position[base as usize..][..rows.len()];
+            let weights = weight_numbers(positions, weights, &mut self.weights);
+            let mut names = vec![None; rows.names.len()];
+            for (row, position) in positions.iter().enumerate() {
                 if *position == NONE || rows.completion(row).is_part() {
                     continue;
                 }
@@ -280,8 +284,29 @@ fn listed_names<'a>(sources: &[RowsView<'a>]) -> HashSet<&'a [u8]> {
     ranked.into_iter().take(OPERATIONS_MAX).map(|(name, _)| name).collect()
 }
 
+fn weights_by_position(sources: &[RowsView<'_>], layout: &Layout) -> RowWeights {
+    let states = || {
+        let of_sources = sources.iter().zip(bases(sources)).flat_map(|(rows, base)| {
+            let positions = rows.trace_state.rows.iter();
+            let positions = positions.map(move |row| layout.position[(base + row) as usize]);
+            positions.zip(rows.trace_state.text.iter())
+        });
+        of_sources.filter(|(position, _)| *position != NONE)
+    };
+    let traces = || {
+        let mut traces = vec![NONE; layout.rows()];
+        for (slot, trace) in layout.traces.iter().zip(0..) {
+            let of_trace = traces.iter_mut().take(slot.end as usize).skip(slot.start as usize);
+            of_trace.for_each(|number| *number = trace);
+        }
+        Ok::<_, Infallible>(traces)
+    };
+    let Ok(weights) = RowWeights::new(layout.rows(), states, traces);
+    weights
+}
+
 /// For each row, the index of its sampling weight in `known`, which grows up to its limit, and the weight less one.
-fn weight_numbers(rows: &RowsView<'_>, known: &mut Vec<u64>) -> Vec<(u8, u32)> {
+fn weight_numbers(positions: &[u32], weights: &RowWeights, known: &mut Vec<u64>) -> Vec<(u8, u32)> {
     let mut number = |weight| {
         if !known.contains(&weight) && known.len() < WEIGHTS_MAX {
             known.push(weight);
@@ -289,9 +314,11 @@ fn weight_numbers(rows: &RowsView<'_>, known: &mut Vec<u64>) -> Vec<(u8, u32)> {
         let number = known.iter().position(|known| *known == weight);
         (number.map_or(UNLISTED, |number| number as u8), (weight - 1) as u32)
     };
-    let mut numbers = vec![number(ONE); rows.len()];
-    weights(rows).for_each(|(row, weight)| numbers[row as usize] = number(weight));
-    numbers
+    let unweighted = number(ONE);
+    Vec::from_iter(positions.iter().map(|position| match weights.of(*position) {
+        ONE => unweighted,
+        weight => number(weight),
+    }))
 }
 
 /// For each row, [`HAS_OWN_SERVICE`] or 0.

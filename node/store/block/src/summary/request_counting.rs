@@ -11,7 +11,7 @@ use model::otlp::{attributes, members, span_field};
 use model::ownership::resource_message;
 use model::proto::Fields;
 use model::table::read_owner;
-use model::weight::{ONE, of_trace_state};
+use model::weight::RowWeights;
 use model::{SpanId, ValueRef};
 
 use crate::error::Result;
@@ -42,8 +42,14 @@ impl RequestCounter {
         }
     }
 
-    /// `ids`: for each source, the section's ids of the resources that its laid-out rows have.
-    pub(super) fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<Vec<Failing>> {
+    /// `ids`: for each source, the section's ids of the resources that its laid-out rows have. `weights` are by position.
+    pub(super) fn add(
+        &mut self,
+        sources: &[RowsView<'_>],
+        ids: &[Vec<u32>],
+        layout: &Layout,
+        weights: &RowWeights,
+    ) -> Result<Vec<Failing>> {
         let mut spans = vec![Span::default(); layout.rows()];
         let mut observations = vec![Observation::default(); layout.rows()];
         let positions_of = |(rows, base): (&RowsView<'_>, u32)| &layout.position[base as usize..][..rows.len()];
@@ -87,14 +93,9 @@ impl RequestCounter {
                     span: SpanId(rows.span_id[row]),
                     resource,
                     time,
-                    weight: ONE,
+                    weight: weights.of(position),
                     ..Observation::default()
                 };
-            }
-            for (row, weight) in weights(rows) {
-                if let Some(observation) = observations.get_mut(positions[row as usize] as usize) {
-                    observation.weight = weight;
-                }
             }
             for row in rows.links.rows {
                 if let Some(span) = spans.get_mut(positions[*row as usize] as usize) {
@@ -301,19 +302,4 @@ fn event_value<'e>(event: &'e [u8], source: Source<'_>, start_unix_nanos: u64) -
         }
         Source::Span(_) | Source::StatusMessage => None,
     }
-}
-
-/// The sampling weights of the rows that have a `tracestate`. Neighbours mostly have the same one, which is parsed once.
-pub(super) fn weights(rows: &RowsView<'_>) -> impl Iterator<Item = (u32, u64)> {
-    let mut last = (&[][..], ONE);
-    rows.trace_state
-        .rows
-        .iter()
-        .zip(rows.trace_state.text.iter())
-        .map(move |(row, state)| {
-            if state != last.0 {
-                last = (state, of_trace_state(state).unwrap_or(ONE));
-            }
-            (*row, last.1)
-        })
 }

@@ -1,7 +1,8 @@
 //! Corrects the series from summaries for split traces.
 //!
-//! Most pieces add up: only a copy of a span, a late part or a model call counts differently in the whole trace. So a first
-//! correction, which all queries share, finds the traces that have one. The query itself then runs only on those traces.
+//! Most pieces add up: only a copy of a span, a late part, a model call or the sampling rate of a root counts differently in
+//! the whole trace. So a first correction, which all queries share, finds the traces that have one. The query itself then runs
+//! only on those traces.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,21 +1,24 @@
 //! Property test: a trace counts the same wherever its spans are stored, or the answer says that it is provisional.
 //!
 //! Spans are sent in any order and any number of times, some with their error in a separate part, and some hours after their
-//! parents. Between the batches the head is spooled, flushed, merged and rolled up. At last the blocks are thinned.
+//! parents. Some have a sampling weight of their own, and some that of their root. Between the batches the head is spooled,
+//! flushed, merged and rolled up. At last the blocks are thinned.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::Settlement;
+use classifier::origins::Origin;
 use counts::{Breakdown, Counts, MINUTE_NANOS, Plan, Table};
+use model::weight::{JAEGER_RATE_KEY, Rates};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::TestRunner;
 use query::budget::{Budget, Limits};
 use query::counting::CountsPlan;
-use query::metrics::Intervals;
+use query::metrics::{Intervals, SeriesSet};
 use query::reason::{Code, Reason};
 use query::view::View;
 use search::context::QueryContext;
@@ -36,7 +39,8 @@ const BATCHES: usize = 5;
 const CASES: u32 = 40;
 /// With this `query_bytes_max`, a query affords the correction of two small blocks, and not that of three.
 const LOW_BYTES_MAX: u64 = 360_000;
-/// The counts are checked for this many minutes. Model calls come later, because the naive evaluator of counts lacks them.
+/// The counts are checked for this many minutes. Model calls and sampled traces come later, because the naive evaluator of counts
+/// lacks them.
 const COUNTED_MINUTES: u32 = 300;
 
 const QUERIES: [&str; 7] = [
@@ -100,7 +104,7 @@ impl Delivery {
 struct Case {
     deliveries: Vec<Delivery>,
     /// Each with a bit for each batch that has it.
-    model_calls: Vec<(Span, u8)>,
+    later_spans: Vec<(Span, u8)>,
     steps: [Step; BATCHES],
     step_minutes: u32,
     /// Whether some spans begin three hours after their parents.
@@ -138,6 +142,32 @@ fn model_calls() -> Vec<Span> {
     spans
 }
 
+/// Three traces of three spans. The roots of two state the rate of their trace, as Jaeger's clients do. The last span of each
+/// begins so many minutes after the others.
+fn sampled_traces(delay_minutes: u64) -> Vec<Span> {
+    let start = START + u64::from(COUNTED_MINUTES + 20) * MINUTE_NANOS;
+    let states = [
+        ["vivace=trace:0.25", "", ""],
+        ["vivace=trace:0.125", "ot=th:8", ""],
+        ["ot=th:c", "vivace=span:0.5", ""],
+    ];
+    let mut spans = Vec::new();
+    for (trace, states) in (22..).zip(states) {
+        for (id, state) in (0..).zip(states) {
+            let rate = Rates::weigh_trace(state.as_bytes()).then(|| text(JAEGER_RATE_KEY, "0.25".to_owned()));
+            let start = start + u64::from(id == 2) * delay_minutes * MINUTE_NANOS;
+            spans.push(Span {
+                start_time_unix_nano: start,
+                end_time_unix_nano: start + 1_000,
+                trace_state: state.to_owned(),
+                attributes: Vec::from_iter(rate),
+                ..span(trace, id, 0, 0, [2, 5, 8][usize::from(id)])
+            });
+        }
+    }
+    spans
+}
+
 fn any_case() -> impl Strategy<Value = Case> {
     use Step::{Flush, FlushUnlisted, Merge, Nothing, RollUp, Spool};
     let step = select(vec![
@@ -152,7 +182,7 @@ fn any_case() -> impl Strategy<Value = Case> {
         RollUp,
     ]);
     let arrivals = prop::collection::vec((any_batches(), prop::option::of(any_batches()), 0..4_u8), 40);
-    let spans = (any_spans(), arrivals, prop::collection::vec(any_batches(), 6));
+    let spans = (any_spans(), arrivals, prop::collection::vec(any_batches(), 15));
     let view = select(vec![None, None, None, Some(VIEWS[0]), Some(VIEWS[1])]);
     let reading = (
         select(vec![1_u32, 5, 60]),
@@ -161,7 +191,7 @@ fn any_case() -> impl Strategy<Value = Case> {
         view,
     );
     (spans, prop::array::uniform5(step), reading).prop_map(|(spans, steps, reading)| {
-        let (spans, arrivals, batches_of_calls) = spans;
+        let (spans, arrivals, batches_of_later) = spans;
         let (step_minutes, has_long_traces, has_leader, view) = reading;
         let mut deliveries = Vec::new();
         for ((mut span, _), (batches, batches_of_error, delay)) in spans.into_iter().zip(arrivals) {
@@ -176,7 +206,11 @@ fn any_case() -> impl Strategy<Value = Case> {
         }
         Case {
             deliveries,
-            model_calls: model_calls().into_iter().zip(batches_of_calls).collect(),
+            later_spans: model_calls()
+                .into_iter()
+                .chain(sampled_traces(if has_long_traces { 180 } else { 2 }))
+                .zip(batches_of_later)
+                .collect(),
             steps,
             step_minutes,
             has_long_traces,
@@ -242,6 +276,10 @@ impl Run<'_> {
             breakdowns: breakdowns.into(),
             ..plan(step_minutes)
         };
+        self.counts_by(plan).await
+    }
+
+    async fn counts_by(&self, plan: Plan) -> (Counts, Vec<Reason>) {
         let query = CountsPlan { plan, filter: None };
         let (snapshot, context) = Box::pin(self.snapshot(RemotePlan::Counts(query.clone()))).await;
         let answer = search::queries::request_counts::answer(&snapshot, &query, &context).await;
@@ -266,11 +304,40 @@ impl Run<'_> {
         }
     }
 
+    /// Compares all counts with those of the unsplit spans, which include the later ones.
+    async fn check_later_counts(&self) {
+        let plan = Plan {
+            start_minute: plan(1).start_minute + COUNTED_MINUTES,
+            steps: 60,
+            ..plan(5)
+        };
+        let (expected, _) = count(&self.whole, plan.clone()).await;
+        let (found, missing) = self.counts_by(plan).await;
+        if self.tally.is_unmarked(&missing) {
+            assert_eq!(listed(&found), listed(&expected));
+        }
+    }
+
+    /// A scan has no budget for corrections, and is always exact.
+    async fn check_scans(&self) {
+        let intervals = Intervals::range(START - DAY, START + DAY, 60 * MINUTE_NANOS).unwrap();
+        for query in [QUERIES[0], "{ kind = consumer } | rate()"] {
+            let query = format!("{query} with (exemplars=false)");
+            let (found, _) = self.split.measure(&query, intervals).await;
+            let (expected, _) = self.whole.measure(&query, intervals).await;
+            assert_eq!(format!("{found:?}"), format!("{expected:?}"), "{query}");
+        }
+    }
+
     async fn check_traceql(&self, queries: &[&str]) {
         let range = Intervals::range(START - DAY, START + DAY, 60 * MINUTE_NANOS).unwrap();
         let instant = Intervals::instant(START + MINUTE_NANOS, START + DAY).unwrap();
         for (query, intervals) in queries.iter().zip([range, instant].into_iter().cycle()) {
-            let query = format!("{query} with (exemplars=false)");
+            // A weighted count of model calls is left to a scan.
+            let query = format!(
+                "{query} with (exemplars=false, extrapolate={})",
+                !query.contains("llm:")
+            );
             let mut plan = metrics_plan(&query, intervals).into_long_range();
             if let Some(view) = &self.split.view {
                 plan = plan.within(view);
@@ -281,10 +348,16 @@ impl Run<'_> {
             };
             let (snapshot, context) = Box::pin(self.snapshot(RemotePlan::LiveMetrics(widened))).await;
             let answer = search::queries::summary::answer(&[snapshot], &plan, &context).await;
-            let (plan, answer) = answer.unwrap().unwrap();
+            let Some((plan, answer)) = answer.unwrap() else {
+                assert!(self.split.view.is_some() && query.contains("llm:"), "{query}");
+                continue;
+            };
             if self.tally.is_unmarked(&answer.stats.missing) {
-                let found = answer.partial.finish(&plan, &context.budget).unwrap();
+                let mut found = answer.partial.finish(&plan, &context.budget).unwrap();
                 let (expected, _) = self.whole.measure(&query, plan.intervals()).await;
+                if query.contains("quantile") {
+                    forgive_bucket_error(&mut found, &expected);
+                }
                 // The debug text makes two absent values equal, which are NaN.
                 assert_eq!(format!("{found:?}"), format!("{expected:?}"), "{query}");
             }
@@ -294,8 +367,8 @@ impl Run<'_> {
     fn send(&mut self, batch: u8) {
         let rows = self.case.deliveries.iter().flat_map(|delivery| delivery.rows(batch));
         let mut body = Vec::from_iter(rows.flat_map(|row| row.body()));
-        for (call, _) in self.case.model_calls.iter().filter(|(_, batches)| batches & batch != 0) {
-            body.extend(request(std::slice::from_ref(call)));
+        for (span, _) in self.case.later_spans.iter().filter(|(_, batches)| batches & batch != 0) {
+            body.extend(request(std::slice::from_ref(span)));
         }
         if !body.is_empty() {
             self.split.send_body(&body);
@@ -342,7 +415,9 @@ impl Run<'_> {
                 .filter_map(|delivery| delivery.folded((2 << at) - 1));
             spans = sent.collect();
             Box::pin(self.check_counts(&spans)).await;
+            Box::pin(self.check_later_counts()).await;
             Box::pin(self.check_traceql(&QUERIES)).await;
+            Box::pin(self.check_scans()).await;
         }
         self.split.flush().await;
         while self.split.merge().await {
@@ -356,6 +431,16 @@ impl Run<'_> {
             expected[Breakdown::Services] = std::mem::take(&mut naive(&spans, 60, false)[Breakdown::Services]);
             assert_eq!((listed(&found), missing), (listed(&expected), Vec::new()));
             Box::pin(self.check_traceql(&QUERIES[2..3])).await;
+        }
+    }
+}
+
+/// A quantile is cut to the least and greatest value, which cannot be subtracted. So it may be anywhere in its bucket.
+fn forgive_bucket_error(found: &mut SeriesSet, expected: &SeriesSet) {
+    let samples = found.series.iter_mut().flat_map(|series| &mut series.samples);
+    for ((_, value), (_, exact)) in samples.zip(expected.series.iter().flat_map(|series| &series.samples)) {
+        if (*value - exact).abs() <= 0.02 * exact {
+            *value = *exact;
         }
     }
 }
@@ -429,7 +514,7 @@ async fn origins(fixture: &Fixture) -> (Vec<(String, u64)>, Vec<Reason>) {
             .key
             .subject
             .as_ref()
-            .is_some_and(|subject| subject.origin.is_some())
+            .is_some_and(|subject| subject.origin == Some(Origin::Trace))
         {
             *by_service.entry(series.key.service.name().to_owned()).or_default() += series.total().spans;
         }
