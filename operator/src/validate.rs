@@ -147,6 +147,7 @@ pub fn validate(
     hold_back_client_tls(&mut cluster, lookups);
     if !cluster.runs_0_7 {
         privacy::without_rules_of_0_7(&mut cluster.settings.limits);
+        incidents::without_topics_of_0_7(&mut cluster.settings.incidents);
     }
     cluster.settings.incidents.tenants = incidents::choices(&cluster, candidates);
     ineffective::record(&mut cluster, candidates);

@@ -67,10 +67,10 @@ pub struct NotificationReceiver {
     /// Change: rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opt_in: Option<bool>,
-    /// Subscribed topics: Incidents, and Errors that are new, have regressed or came with a release. Default: Incidents. Change:
-    /// rolling restart.
+    /// Subscribed topics: Incidents; Errors that are new, have regressed or came with a release; and MissingSpans, for services
+    /// that have stopped sending spans, which needs nodes of 0.7. Default: Incidents. Change: rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 2), extend("x-kubernetes-list-type" = "set"))]
+    #[schemars(length(min = 1, max = 3), extend("x-kubernetes-list-type" = "set"))]
     pub topics: Option<Vec<Topic>>,
     /// Only incidents of these tenant ids. Default: of all. Change: rolling restart.
     #[serde(default)]
@@ -130,4 +130,5 @@ pub enum ReceiverType {
 pub enum Topic {
     Incidents,
     Errors,
+    MissingSpans,
 }

@@ -778,10 +778,13 @@ ErrorException:
 Comparison:
   type: object
   description: "For a selection, `old` is the baseline and `new` the selection."
-  required: [result, service, old, new, start, minutes, together, requests, compared, sampled, leftOut, missing, selection, versions, findings, operations]
+  required: [result, service, environment, namespace, others, old, new, start, minutes, together, requests, compared, sampled, leftOut, missing, selection, versions, findings, operations]
   properties:
     result: {$ref: "#/components/schemas/Outcome"}
     service: {type: string}
+    environment: {type: string, description: The environment of the verdict; empty if the spans name none.}
+    namespace: {type: string, description: "Its Kubernetes namespace, if the service runs in several namespaces of that environment."}
+    others: {type: array, items: {$ref: "#/components/schemas/EnvironmentVerdict"}, description: "The verdicts on the service's other environments and namespaces, the worst first."}
     old: {type: string, description: The name of the old side.}
     new: {type: string, description: The name of the new side.}
     start: {type: integer, format: int64, description: Unix seconds of the first request to the new pods.}
@@ -796,6 +799,15 @@ Comparison:
     versions: {type: array, items: {$ref: "#/components/schemas/PodVersion"}, description: The newest first.}
     findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: The most important first.}
     operations: {type: array, items: {$ref: "#/components/schemas/ComparedOperation"}}
+EnvironmentVerdict:
+  type: object
+  required: [environment, namespace, old, new, result]
+  properties:
+    environment: {type: string}
+    namespace: {type: string}
+    old: {type: string, description: Empty if there is no rollout.}
+    new: {type: string}
+    result: {$ref: "#/components/schemas/Outcome"}
 CanaryMetric:
   type: object
   description: An instant vector of Prometheus' query API.
@@ -998,6 +1010,7 @@ Incident:
     id: {type: string}
     formerIds: {type: array, items: {type: string}, description: Its ids while it was pending. They still find it.}
     state: {type: string, enum: [pending, open, resolved]}
+    ending: {type: string, enum: [newBaseline, noRequests, superseded, expired], description: Why a resolved incident has ended. Absent if its requests have recovered.}
     isRecovering: {type: boolean, description: Whether it is open although no more requests are affected.}
     start: {type: integer, format: int64, description: Unix seconds.}
     end: {type: [integer, "null"], format: int64, description: Unix seconds; null until it is resolved.}

@@ -384,7 +384,8 @@ paths:
       parameters: &surveyed
         - {name: service, in: query, description: Only this service., schema: *text, example: checkout}
         - {name: operation, in: query, description: Only this endpoint., schema: *text}
-        - {name: q, in: query, description: "A TraceQL filter, instead of `service` and `operation`.", schema: *text}
+        - {name: env, in: query, description: Only this environment., schema: *text}
+        - {name: q, in: query, description: "A TraceQL filter, instead of `service`, `operation` and `env`.", schema: *text}
         - *start
         - *end
         - *since
@@ -456,7 +457,7 @@ paths:
         - {name: new, in: query, description: "A version, image tag, pod-template hash, Deployment or TraceQL filter. Default: the newest pods.", schema: *text}
         - {name: old, in: query, description: "As `new`. Default: the other pods.", schema: *text}
         - {name: namespace, in: query, description: Only pods of this namespace., schema: *text}
-        - {name: env, in: query, description: Only pods of this environment., schema: *text}
+        - {name: env, in: query, description: "Only pods of this environment. Default: each environment that has a rollout is judged, and a failure in any decides.", schema: *text}
         - {name: ignore, in: query, description: "Findings that contain one of these texts, with commas, do not fail.", schema: *text}
         - {name: ok, in: query, description: "Verdicts other than these are 409. Default: all, and `pass,inconclusive` for the payload of Flagger.", schema: *text}
         - {name: q, in: query, description: Compares the requests that this TraceQL search finds in place of versions., schema: *text}

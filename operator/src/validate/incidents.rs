@@ -28,6 +28,14 @@ pub(super) fn settings(cluster: &Cluster) -> IncidentSettings {
     settings
 }
 
+/// Leaves out the topic that nodes of 0.6 would refuse, and the receivers that have no other.
+pub(super) fn without_topics_of_0_7(settings: &mut IncidentSettings) {
+    settings.receivers.retain_mut(|receiver| {
+        receiver.topics.retain(|topic| *topic != Topic::MissingSpans);
+        !receiver.topics.is_empty()
+    });
+}
+
 /// The accepted tenants' choices among the receivers of the cluster's settings.
 pub(super) fn choices(cluster: &Cluster, candidates: &[Candidate]) -> BTreeMap<String, TenantIncidentSettings> {
     let mut choices = BTreeMap::<String, TenantIncidentSettings>::new();
@@ -74,6 +82,7 @@ fn receiver(wanted: &spec::NotificationReceiver) -> NotificationReceiver {
         let topic = |wanted: &spec::Topic| match wanted {
             spec::Topic::Incidents => Topic::Incidents,
             spec::Topic::Errors => Topic::Errors,
+            spec::Topic::MissingSpans => Topic::MissingSpans,
         };
         receiver.topics = topics.iter().map(topic).collect();
     }

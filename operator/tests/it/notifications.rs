@@ -1,9 +1,10 @@
 //! Tests of the receivers of notifications, from the resources to the nodes' settings and pods.
 
 use serde_json::{Value, json};
+use vivace_operator::validate::validate;
 
 use crate::kubernetes::Kubernetes;
-use crate::objects::ADMISSIONS;
+use crate::objects::{ADMISSIONS, current_environment, input};
 
 const CLUSTER: &str = "tracing.vivace.dev/v1alpha1/a/tracingclusters/main";
 const TENANT: &str = "tracing.vivace.dev/v1alpha1/a/tracingtenants/shop";
@@ -104,5 +105,25 @@ async fn a_tenant_chooses_among_its_allowed_receivers_without_a_restart() {
         let condition = found.cloned().unwrap_or_default();
         assert_eq!(condition["reason"], reason, "{chosen}");
         assert!(!condition.to_string().contains("secret"), "{condition}");
+    }
+}
+
+#[test]
+fn nodes_of_release_0_6_do_not_get_the_topic_of_missing_spans() {
+    let receiver =
+        |name: &str, topics: &str| format!("{{name: {name}, type: Slack, secretName: a, topics: [{topics}]}}");
+    let receivers = [receiver("a", "Errors, MissingSpans"), receiver("b", "MissingSpans")].join(", ");
+    let mut input = input(&format!(
+        "{}  incidents: {{receivers: [{receivers}]}}\n",
+        crate::access::CLUSTER
+    ));
+    for (running, expected) in [
+        ("0.6.0", json!([["errors"]])),
+        ("0.7.0", json!([["errors", "missing_spans"], ["missing_spans"]])),
+    ] {
+        input.lookups.oldest_version = Some(running.to_owned());
+        let cluster = validate(&input.cluster, &input.lookups, &current_environment()).unwrap();
+        let topics = cluster.settings.incidents.receivers.iter().map(|one| &one.topics);
+        assert_eq!(json!(Vec::from_iter(topics)), expected);
     }
 }

@@ -84,7 +84,8 @@ section! {
         /// Further labels of Alertmanager's alerts. They may replace `severity`, `namespace` and `cluster_name`.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         labels: BTreeMap<String, String> = BTreeMap::new(),
-        /// Subscribed topics: `incidents`, and `errors` that are new, have regressed or came with a release.
+        /// Subscribed topics: `incidents`; `errors` that are new, have regressed or came with a release; and `missing_spans`, for
+        /// services that have stopped sending spans.
         topics: Vec<Topic> = vec![Topic::Incidents],
         /// Only incidents of these tenants. Empty: of all.
         tenants: Vec<String> = Vec::new(),
@@ -122,15 +123,17 @@ named!(ReceiverType {
 
 /// A kind of notifications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "snake_case")]
 pub enum Topic {
     Incidents,
     Errors,
+    MissingSpans,
 }
 
 named!(Topic {
     Incidents = "incidents",
     Errors = "errors",
+    MissingSpans = "missing_spans",
 });
 
 impl NotificationReceiver {
@@ -155,7 +158,10 @@ impl NotificationReceiver {
             problems.add("url_file", "must be the path of a file: write the URL into that file");
         }
         if self.topics.is_empty() {
-            problems.add("topics", "must name incidents, errors or both");
+            problems.add(
+                "topics",
+                "must name at least one of incidents, errors and missing_spans",
+            );
         }
         check_headers(&self.headers, &self.header_files, problems);
         let mut header_names = self.headers.keys().chain(self.header_files.keys());
@@ -191,7 +197,7 @@ fn allows(patterns: &[String], name: &str) -> bool {
 }
 
 impl IncidentSettings {
-    /// The receivers that are told of this tenant's incidents, or of its errors.
+    /// The receivers that have subscribed to a topic of this tenant.
     pub fn receivers_for(&self, tenant: &str, topic: Topic) -> impl Iterator<Item = &NotificationReceiver> {
         self.receivers_of(tenant).filter(move |one| one.topics.contains(&topic))
     }

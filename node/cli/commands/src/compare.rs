@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use comparison::answer::{Answer, Sides, Verdict};
+use comparison::answer::{Answer, Sides, Verdict, place};
 use settings::Period;
 
 use super::api_client::{ApiArgs, ApiClient};
@@ -32,6 +32,9 @@ pub struct CompareArgs {
     /// Compare with the same service this much earlier, such as 7d
     #[arg(long)]
     pub ago: Option<Period>,
+    /// Only pods of this deployment environment [default: judge each environment that has a rollout]
+    #[arg(long, visible_alias = "environment", value_name = "NAME")]
+    pub env: Option<String>,
     /// Only pods of this Kubernetes namespace
     #[arg(long)]
     pub namespace: Option<String>,
@@ -86,6 +89,7 @@ async fn wait_for_verdict(node: &ApiClient, args: &CompareArgs) -> anyhow::Resul
         ("new", args.new.clone()),
         ("since", args.since.map(|since| since.to_string())),
         ("ago", args.ago.map(|ago| ago.to_string())),
+        ("env", args.env.clone()),
         ("namespace", args.namespace.clone()),
         ("errors", args.errors.clone()),
         ("times", args.times.clone()),
@@ -125,6 +129,7 @@ fn lines(answer: &Answer, url: &str) -> Vec<String> {
             counted(answer.minutes as usize, "minute")
         );
     }
+    heading.extend(place(&answer.environment, &answer.namespace).map(|place| format!(", in {place}")));
     let mut lines = vec![heading];
     if answer.result.verdict != Verdict::Fail {
         lines.push(format!("  {}", answer.result.message));
@@ -146,6 +151,14 @@ fn lines(answer: &Answer, url: &str) -> Vec<String> {
             new[0], new[1], old[0], old[1]
         ));
         lines.push(format!("    {url}/?trace={}&with={}", traces.new, traces.old));
+    }
+    for other in &answer.others {
+        let place = place(&other.environment, &other.namespace).unwrap_or_else(|| "other pods".to_owned());
+        let outcome = match other.old.is_empty() {
+            true => "not judged".to_owned(),
+            false => format!("{}, {} against {}", other.result.verdict.word(), other.new, other.old),
+        };
+        lines.push(format!("  also in {place}: {outcome}: {}", other.result.message));
     }
     lines
 }

@@ -86,7 +86,10 @@ fn table(listing: &Listing) -> String {
             instant(record.start),
             record.end.map_or_else(|| record.state.word().to_owned(), instant),
             record.impact.affected.to_string(),
-            record.cause.message.clone(),
+            match record.ending {
+                Some(ending) => format!("{}; closed because {}", record.cause.message, ending.reason()),
+                None => record.cause.message.clone(),
+            },
         ]
     });
     usage::text::columns(&Vec::from_iter([heading].into_iter().chain(rows)), columns)

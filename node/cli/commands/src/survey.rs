@@ -24,6 +24,9 @@ pub struct SurveyArgs {
     pub service: Option<String>,
     /// One endpoint of the service, such as 'GET /cart'
     pub operation: Option<String>,
+    /// Only spans of this deployment environment [default: all]
+    #[arg(long, visible_alias = "environment", value_name = "NAME")]
+    pub env: Option<String>,
     /// Read this much time before now
     #[arg(long, conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age, default_value = "1h")]
     pub since: Period,
@@ -97,6 +100,7 @@ impl SurveyArgs {
         let given = [
             (if is_filter { "q" } else { "service" }, self.service.clone()),
             ("operation", self.operation.clone()),
+            ("env", self.env.clone()),
             ("since", Some(self.since.to_string())),
             ("start", self.start.map(|start| start.to_string())),
             ("end", self.end.map(|end| end.to_string())),

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use model::TenantId;
-use root_causes::{Incident, Removal, Watch};
+use root_causes::{Ending, Incident, Removal, Watch};
 use serde::{Deserialize, Serialize};
+use settings::incidents::Topic;
 
 use crate::policy::{Applied, Policy, may_quote};
 use crate::record::{Record, State};
@@ -17,6 +18,8 @@ const RETRIED_FOR: u64 = 24 * 3_600;
 /// The journal keeps no more ended incidents for a receiver that is down.
 const ENTRIES_MAX: usize = 200;
 pub(crate) const ARCHIVED_MAX: usize = 1_000;
+/// An incident of errors may stay open for good, so an erasure waits for its message only this many seconds from its onset.
+const QUOTED_FOR: u64 = 24 * 3_600;
 const FORMER_IDS_MAX: usize = 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -29,6 +32,9 @@ pub(crate) struct Journal {
     /// Apart from `entries`, of which receivers are notified.
     #[serde(rename = "pendingRecords")]
     pub(crate) pending: Vec<Record>,
+    /// The notifications of services that have stopped sending spans. They are no incidents, so no listing or archive has them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) missing_spans: Vec<Entry>,
     erase_hashes: Applied,
     /// The times of erased spans that an open incident's message may quote. A restarted node finds no match in rewritten blocks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -56,12 +62,18 @@ impl Journal {
         open.collect()
     }
 
+    /// The entries of which receivers are notified, each with its topic.
+    pub(crate) fn notified(&self) -> impl Iterator<Item = (Topic, &Entry)> {
+        let incidents = self.entries.iter().map(|entry| (Topic::Incidents, entry));
+        incidents.chain(self.missing_spans.iter().map(|entry| (Topic::MissingSpans, entry)))
+    }
+
     pub(crate) fn may_quote_erased_spans(&self) -> bool {
         !self.erased_times.is_empty()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.watch == Watch::default()
+        self.entries.is_empty() && self.missing_spans.is_empty() && self.watch == Watch::default()
     }
 
     /// Takes the result of a run of detection.
@@ -93,9 +105,10 @@ impl Journal {
         }
         for Entry { record, .. } in &mut self.entries {
             if !current.contains(&record.id) {
-                record.enter(State::Resolved, now);
+                record.abandon(Ending::Superseded, now);
             }
         }
+        self.record_missing_spans(tenant, &watch, now);
         self.watch = watch;
     }
 
@@ -140,12 +153,23 @@ impl Journal {
         if self.watch.pending().is_empty() {
             self.pending.clear();
         }
-        self.watch.scrub(|time| policy.removal(&time, &self.erase_hashes));
+        let removal_of = |time: Range<u64>| {
+            let removal = policy.removal(&time, &self.erase_hashes)?;
+            Some(if time.start + QUOTED_FOR <= now {
+                Removal::All
+            } else {
+                removal
+            })
+        };
+        self.watch.scrub(removal_of);
+        for Entry { record, .. } in self.missing_spans.iter_mut().filter(|_| has_ended) {
+            record.abandon(Ending::Expired, now);
+        }
         for Entry { record, .. } in &mut self.entries {
             if has_ended {
-                record.enter(State::Resolved, now);
+                record.abandon(Ending::Expired, now);
             }
-            if let Some(removal) = policy.removal(&record.quoted_time(), &self.erase_hashes) {
+            if let Some(removal) = removal_of(record.quoted_time()) {
                 // The message was kept only for the sake of the alert.
                 record.remove(if record.end.is_some() { Removal::All } else { removal });
             }
@@ -165,19 +189,21 @@ impl Journal {
 
     /// Removes the records of the incidents that have ended, and that nobody has to be told of any more.
     pub(crate) fn take_finished(&mut self, now: u64) -> Vec<Record> {
-        let mut excess = self.entries.len().saturating_sub(ENTRIES_MAX);
-        let is_finished = |entry: &mut Entry| {
-            let Some(end) = entry.record.end else { return false };
-            let resolved = entry.record.timeline.last_change().map_or(end, |event| event.time);
-            let is_given_up = excess > 0 || resolved + RETRIED_FOR < now;
-            excess = excess.saturating_sub(1);
-            entry.is_announced() || is_given_up
-        };
-        self.entries
-            .extract_if(.., is_finished)
-            .map(|entry| entry.record)
-            .collect()
+        finished(&mut self.missing_spans, now);
+        finished(&mut self.entries, now)
     }
+}
+
+fn finished(entries: &mut Vec<Entry>, now: u64) -> Vec<Record> {
+    let mut excess = entries.len().saturating_sub(ENTRIES_MAX);
+    let is_finished = |entry: &mut Entry| {
+        let Some(end) = entry.record.end else { return false };
+        let resolved = entry.record.timeline.last_change().map_or(end, |event| event.time);
+        let is_given_up = excess > 0 || resolved + RETRIED_FOR < now;
+        excess = excess.saturating_sub(1);
+        entry.is_announced() || is_given_up
+    };
+    entries.extract_if(.., is_finished).map(|entry| entry.record).collect()
 }
 
 impl Record {

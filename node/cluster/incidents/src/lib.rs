@@ -1,4 +1,5 @@
-//! Incidents: detection on a timer, their records, and notifications of them and of new errors. The crate `comparison` decides what an incident is.
+//! Incidents: detection on a timer, their records, and notifications of them, of new errors and of missing spans. The crate
+//! `root_causes` decides what an incident is.
 //!
 //! ```text
 //! timer, or a scrape ─► Host::detect ─► journal ─► routing ─► bucket ─► notifier ─► receivers
@@ -28,6 +29,7 @@ mod files;
 mod journal;
 mod listing;
 mod message;
+mod missing_spans;
 mod monitor;
 mod notifier;
 mod policy;

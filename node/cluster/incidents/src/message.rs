@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use model::TenantId;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use root_causes::Ending;
 use serde_json::{Value, json};
-use settings::incidents::{NotificationReceiver, ReceiverType};
+use settings::incidents::{NotificationReceiver, ReceiverType, Topic};
 
 use crate::record::Record;
 use crate::report::{impact, instant};
@@ -26,7 +27,9 @@ pub(crate) struct Origin {
 
 pub(crate) struct Message<'a> {
     pub(crate) tenant: &'a TenantId,
-    /// Gives only the id, the times and the environment. The rest of it may be another team's.
+    /// Incidents or missing spans.
+    pub(crate) topic: Topic,
+    /// Gives only the id, the times, the ending and the environment. The rest of it may be another team's.
     pub(crate) record: &'a Record,
     pub(crate) subjects: &'a [Subject],
     pub(crate) status: Status,
@@ -38,12 +41,12 @@ impl Message<'_> {
     /// One for each request.
     #[deny(clippy::wildcard_enum_match_arm, reason = "a new type needs a format of its own")]
     pub(crate) fn bodies(&self, receiver: &NotificationReceiver, origin: &Origin) -> Vec<Value> {
-        let link = link(
-            origin,
-            ("incident", &self.record.id),
-            self.tenant,
-            &self.record.cause.environment,
-        );
+        let service = utf8_percent_encode(&self.record.cause.service, NON_ALPHANUMERIC).to_string();
+        let page = match self.is_incident() {
+            true => ("incident", &*self.record.id),
+            false => ("service", &*service),
+        };
+        let link = link(origin, page, self.tenant, &self.record.cause.environment);
         let subjects = self.subjects.iter();
         match receiver.r#type {
             ReceiverType::Webhook => subjects.map(|subject| self.for_webhook(subject, &link)).collect(),
@@ -61,8 +64,31 @@ impl Message<'_> {
         self.record.end.filter(|_| self.status == Status::Resolved)
     }
 
+    fn is_incident(&self) -> bool {
+        self.topic == Topic::Incidents
+    }
+
+    fn ending(&self) -> Option<Ending> {
+        self.record.ending.filter(|_| self.status == Status::Resolved)
+    }
+
+    /// An end without a recovery says so, because its status is "resolved" too.
+    fn text(&self, subject: &Subject) -> String {
+        match self.ending() {
+            Some(ending) => format!("{:.2000}; closed because {}", subject.message, ending.reason()),
+            None => format!("{:.2000}", subject.message),
+        }
+    }
+
+    fn impact(&self, subject: &Subject) -> String {
+        match self.is_incident() {
+            true => impact(subject.affected, subject.requests),
+            false => format!("Last span before {}", instant(self.record.start)),
+        }
+    }
+
     fn for_webhook(&self, subject: &Subject, link: &str) -> Value {
-        json!({
+        let mut body = json!({
         "id": self.record.id,
         "status": self.status,
         "tenant": self.tenant.as_str(),
@@ -70,22 +96,30 @@ impl Message<'_> {
         "namespace": subject.namespace,
         "service": subject.service,
         "kind": subject.kind,
-        "message": subject.message,
+        "message": self.text(subject),
         "startsAt": instant(self.record.start),
         "endsAt": self.end().map(instant),
         "impact": {"requests": subject.requests, "affected": subject.affected},
         "url": link,
-        })
+        });
+        if let Some(ending) = self.ending() {
+            body["ending"] = json!(ending);
+        }
+        if !self.is_incident() {
+            body["topic"] = json!(self.topic);
+        }
+        body
     }
 
     /// Slack shows `blocks`. Compatible chats show `text`, some as Markdown, so none of its lines begins with text from spans.
     fn for_slack(&self, subject: &Subject, link: &str) -> Value {
-        let state = if self.status == Status::Firing {
-            "Incident"
-        } else {
-            "Resolved"
+        let state = match self.status {
+            Status::Firing if self.is_incident() => "Incident",
+            Status::Firing => "Missing spans",
+            Status::Resolved if self.ending().is_some() => "Closed",
+            Status::Resolved => "Resolved",
         };
-        let headline = for_chat(&format!("{state}: {:.2000}", subject.message));
+        let headline = for_chat(&format!("{state}: {}", self.text(subject)));
         let places = [
             tenant_name(self.tenant),
             &self.record.cause.environment,
@@ -94,9 +128,13 @@ impl Message<'_> {
         .into_iter()
         .filter(|place| !place.is_empty())
         .map(|place| for_chat(&format!("{place:.200}")));
-        let facts = Vec::from_iter([impact(subject.affected, subject.requests)].into_iter().chain(places)).join(", ");
+        let facts = Vec::from_iter([self.impact(subject)].into_iter().chain(places)).join(", ");
         let plain = |text: &str| json!({"type": "plain_text", "text": text, "emoji": false});
-        let named_link = format!("<{}|Open incident {}>", link.replace('&', "&amp;"), self.record.id);
+        let target = match self.is_incident() {
+            true => format!("incident {}", self.record.id),
+            false => "the service".to_owned(),
+        };
+        let named_link = format!("<{}|Open {target}>", link.replace('&', "&amp;"));
         json!({
         "text": format!("{headline}\n{facts}\n{link}"),
         "mrkdwn": false,
@@ -110,10 +148,9 @@ impl Message<'_> {
 
     /// The labels identify the alert, so the message, which erasure may change, is an annotation.
     fn alert(&self, subject: &Subject, labels: Value, link: &str) -> Value {
-        let description = impact(subject.affected, subject.requests);
         json!({
         "labels": labels,
-        "annotations": {"summary": inert(&subject.message), "description": description, "link": link},
+        "annotations": {"summary": inert(&self.text(subject)), "description": self.impact(subject), "link": link},
         "startsAt": instant(self.record.start),
         "endsAt": instant(self.end().unwrap_or(self.expires)),
         "generatorURL": link,
@@ -121,8 +158,13 @@ impl Message<'_> {
     }
 
     fn labels(&self, subject: &Subject, receiver: &NotificationReceiver, origin: &Origin) -> Value {
+        let name = if self.is_incident() {
+            "VivaceIncident"
+        } else {
+            "VivaceMissingSpans"
+        };
         let labels = [
-            ("alertname", "VivaceIncident"),
+            ("alertname", name),
             ("severity", "warning"),
             ("incident", &self.record.id),
             ("environment", &self.record.cause.environment),
@@ -219,6 +261,7 @@ mod tests {
         record.cause.environment = text.to_owned();
         let message = Message {
             tenant: &TenantId::single(),
+            topic: Topic::Incidents,
             record: &record,
             subjects: &vec![Subject::of_cause(&record); count],
             status: Status::Firing,

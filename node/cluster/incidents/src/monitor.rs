@@ -212,7 +212,8 @@ impl Monitor {
     ) -> anyhow::Result<()> {
         let mut archive = tenant.writer.lock().await;
         let mut journal = Journal::clone(&tenant.journal());
-        if let Some(entry) = journal.entries.iter_mut().find(|entry| entry.record.id == id) {
+        let mut entries = journal.entries.iter_mut().chain(&mut journal.missing_spans);
+        if let Some(entry) = entries.find(|entry| entry.record.id == id) {
             update(entry);
         }
         self.commit(host, tenant, &mut archive, journal).await
@@ -374,6 +375,8 @@ impl Monitor {
         for entry in &mut journal.entries {
             entry.route(&receivers, self.now());
         }
+        let receivers = settings.receivers_for(tenant.id.as_str(), Topic::MissingSpans);
+        journal.route_missing_spans(&Vec::from_iter(receivers), self.now());
         let finished = journal.take_finished(self.now());
         let is_rule_applicable = policy.is_searched || !policy.matched.is_empty();
         let has_other_rules = state.erase_hashes != policy.applied_after(&state.erase_hashes)

@@ -45,6 +45,7 @@ struct Attempt {
 
 struct Pending {
     tenant: Arc<Tenant>,
+    topic: Topic,
     entry: Entry,
     status: Status,
 }
@@ -84,10 +85,11 @@ impl Notifier {
         let mut former = std::mem::take(&mut self.attempts);
         let mut pending = Vec::new();
         for tenant in &tenants {
-            for entry in &tenant.journal().entries {
+            for (topic, entry) in tenant.journal().notified() {
                 self.attempts.extend(former.remove_entry(&entry.record.id));
                 pending.extend(self.due(entry, monitor.now()).map(|status| Pending {
                     tenant: Arc::clone(tenant),
+                    topic,
                     entry: entry.clone(),
                     status,
                 }));
@@ -99,7 +101,7 @@ impl Notifier {
             let mut receivers = settings.receivers_for(tenant.id.as_str(), topic);
             receivers.any(|receiver| receiver.name == self.sender.name())
         };
-        pending.retain(|one| wants(&one.tenant, Topic::Incidents));
+        pending.retain(|one| wants(&one.tenant, one.topic));
         let with_errors = Vec::from_iter(tenants.iter().filter(|tenant| wants(tenant, Topic::Errors)));
         pending.sort_by_key(|one| self.attempts.get(&one.entry.record.id).map(|last| last.time));
         let is_chat = self.sender.receiver.r#type == ReceiverType::Slack;
@@ -147,7 +149,12 @@ impl Notifier {
     }
 
     async fn send(&mut self, monitor: &Monitor, host: &dyn Host, pending: Pending) -> anyhow::Result<()> {
-        let Pending { tenant, entry, status } = pending;
+        let Pending {
+            tenant,
+            topic,
+            entry,
+            status,
+        } = pending;
         let id = &entry.record.id;
         let now = monitor.now();
         let attempt = Attempt {
@@ -157,6 +164,7 @@ impl Notifier {
         self.attempts.insert(id.clone(), attempt);
         let message = Message {
             tenant: &tenant.id,
+            topic,
             record: &entry.record,
             subjects: &entry.subjects(&self.sender.receiver),
             status,

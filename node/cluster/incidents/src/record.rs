@@ -7,7 +7,7 @@
 
 use comparison::conditions::{all_of, any_of, service_is};
 use model::TenantId;
-use root_causes::{AffectedService, Cause, Chart, Harm, Incident, Removal};
+use root_causes::{AffectedService, Cause, Chart, Ending, Harm, Incident, Removal};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
@@ -44,6 +44,9 @@ pub struct Record {
     pub start: u64,
     /// `None` until it is resolved.
     pub end: Option<u64>,
+    /// Why it is resolved, unless its requests have recovered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ending: Option<Ending>,
     pub cause: Cause,
     pub impact: Impact,
     pub chart: Chart,
@@ -133,6 +136,7 @@ impl Record {
         };
         self.start = time.start;
         self.is_recovering = incident.is_open && incident.has_ended();
+        self.ending = incident.ending;
         self.cause.clone_from(&incident.cause);
         self.chart = incident.chart.coarsened(CHART_STEPS_MAX);
         self.services.clone_from(&measured.services);
@@ -170,6 +174,14 @@ impl Record {
         self.is_recovering &= state == State::Open;
         self.end = (state == State::Resolved).then_some(self.impact.until.max(self.start));
         self.cause.until = self.end;
+    }
+
+    /// Resolves a record that detection no longer follows. `ending` is the reason, unless its requests were recovering.
+    pub(crate) fn abandon(&mut self, ending: Ending, now: u64) {
+        if self.end.is_none() && !self.is_recovering {
+            self.ending = Some(ending);
+        }
+        self.enter(State::Resolved, now);
     }
 
     /// Derives the fields that a record may be stored without.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: text from spans is in a code span or a code block in Markdown, and escaped in HTML.
 
-use root_causes::{Chart, Harm, RequestCount};
+use root_causes::{Chart, Ending, Harm, RequestCount};
 
 use crate::example::{Example, ExampleSpan};
 use crate::record::{Record, State};
@@ -79,6 +79,7 @@ fn facts(record: &Record) -> Vec<Fact> {
         fact("Namespace", &cause.namespace),
         fact("Start", &instant(record.start)),
         fact("End", &record.end.map_or_else(|| "still open".to_owned(), instant)),
+        fact("Closed because", record.ending.map_or("", Ending::reason)),
         fact("Duration", &duration(whole.until.saturating_sub(record.start).max(1))),
         fact("Impact", &measured_impact(count, whole.harm, whole.is_estimate)),
         fact("Error", cause.error_message.as_deref().unwrap_or_default()),
@@ -117,7 +118,7 @@ fn timeline(record: &Record) -> Vec<(u64, String)> {
     let events = record.timeline.events().iter();
     let mut rows = Vec::from_iter(events.map(|event| (event.time, event.text())));
     rows.push((record.start, "the first affected request".to_owned()));
-    if record.state == State::Resolved || record.is_recovering {
+    if (record.state == State::Resolved && record.ending != Some(Ending::NewBaseline)) || record.is_recovering {
         rows.push((record.impact.until, "the last affected request".to_owned()));
     }
     rows.sort_by_key(|(time, _)| *time);

@@ -212,6 +212,10 @@ impl Entry {
         self.delivered.keys().chain(self.delivered_to_affected.keys())
     }
 
+    pub(crate) fn is_addressed_to(&self, receiver: &str) -> bool {
+        self.delivery(receiver).is_some()
+    }
+
     fn delivery(&self, receiver: &str) -> Option<Option<Status>> {
         let of_affected = || self.delivered_to_affected.get(receiver);
         self.delivered.get(receiver).or_else(of_affected).copied()

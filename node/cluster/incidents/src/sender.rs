@@ -12,7 +12,7 @@ use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, Header
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, Identity, Response, Url};
 use settings::NodeSettings;
-use settings::incidents::{NotificationReceiver, ReceiverType};
+use settings::incidents::{NotificationReceiver, ReceiverType, Topic};
 
 use crate::failure::Failure;
 use crate::message::{Message, Origin};
@@ -66,6 +66,7 @@ impl Sender {
         record.cause.message = "this is a test message from vivace notify".to_owned();
         let mut message = Message {
             tenant: &TenantId::single(),
+            topic: Topic::Incidents,
             record: &record,
             subjects: &[Subject::of_cause(&record)],
             status: Status::Firing,

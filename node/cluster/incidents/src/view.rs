@@ -103,6 +103,7 @@ impl Record {
             is_recovering: self.is_recovering,
             start: self.start,
             end: self.end,
+            ending: self.ending,
             impact: Impact::of(&services, self.impact.until),
             chart: Chart::sum(services.iter().filter(|one| one.is_counted).map(|one| &one.chart)),
             exception: exception.filter(|one| shows_texts && ownership.owns(&one.namespace, &one.service)),

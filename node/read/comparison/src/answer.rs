@@ -10,6 +10,15 @@ use crate::details::Clue;
 pub struct Answer {
     pub result: Outcome,
     pub service: String,
+    /// The deployment environment of the new pods; empty if their spans name none.
+    pub environment: String,
+    /// Their Kubernetes namespace, if the service runs in several namespaces of that environment.
+    pub namespace: String,
+    /// The verdicts on the service's other environments and namespaces, the worst first.
+    pub others: Vec<EnvironmentVerdict>,
+    /// Whether it lacks only a rollout or traffic, so that it does not hold back a pass in another environment.
+    #[serde(skip)]
+    pub is_negligible: bool,
     /// Display names of the old and the new side.
     pub old: String,
     pub new: String,
@@ -57,6 +66,27 @@ impl Answer {
             missing,
             ..Self::inconclusive(message)
         }
+    }
+}
+
+/// A short form of an [`Answer`].
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EnvironmentVerdict {
+    pub environment: String,
+    pub namespace: String,
+    pub old: String,
+    pub new: String,
+    pub result: Outcome,
+}
+
+/// The environment and the namespace of a verdict in words; `None` if it has neither.
+pub fn place(environment: &str, namespace: &str) -> Option<String> {
+    match (environment, namespace) {
+        ("", "") => None,
+        (_, "") => Some(environment.to_owned()),
+        ("", _) => Some(format!("the namespace {namespace}")),
+        _ => Some(format!("{environment} (namespace {namespace})")),
     }
 }
 

@@ -51,6 +51,15 @@ pub fn is_unnamed(field: &str) -> String {
     format!(r#"(!({field} > "") || {field} =~ ".{{{long_chars_min},}}")"#)
 }
 
+/// The spans in which one of these resource attributes has the value, or in which none has a name if the value is empty.
+pub fn resource_condition(keys: &[&str], value: &str) -> String {
+    let fields = keys.iter().map(|key| format!("resource.{key}"));
+    match value {
+        "" => all_of(fields.map(|field| Some(is_unnamed(&field)))),
+        _ => any_of(fields.map(|field| equals(&field, value))),
+    }
+}
+
 /// The spans of a service. `None` for an empty name, which may stand for any.
 pub fn service_is(name: &str) -> Option<String> {
     (!name.is_empty()).then(|| text_is(SERVICE, name))

@@ -15,11 +15,15 @@ use crate::statistics::{Count, fisher, nth, rank};
 use crate::table::{Column, Period, Table};
 
 pub const OLD_MIN: usize = 20;
-pub(crate) const NEW_MIN: usize = 5;
+pub const NEW_MIN: usize = 5;
 /// The minimum number of new requests for comparing times in a rollout.
 pub const TIMED_MIN: usize = 20;
 pub(crate) const MEDIAN: f64 = 0.5;
 const QUANTILES: [f64; 2] = [MEDIAN, 0.95];
+/// The quantile of a thin tail of times. Pauses and slow clients fill it too, so in a rollout it has to grow by
+/// [`MORE_TAIL_TIME`] milliseconds.
+pub const TAIL: f64 = 0.98;
+pub const MORE_TAIL_TIME: f32 = 500.0;
 /// The smallest increases that matter, in calls, milliseconds and tokens.
 const MORE_CALLS: f32 = 0.5;
 const MORE_AWAITED: f32 = 2.0;
@@ -34,10 +38,10 @@ const RUN: usize = 10;
 /// The old pods have drifted if a value has grown by this factor since minute 0.
 const DRIFT: f32 = 1.2;
 /// Significance level of the tests that involve only the old pods' requests since minute 0.
-const CONCURRENT_LEVEL: f64 = 0.05;
+pub const CONCURRENT_LEVEL: f64 = 0.05;
 /// A difference has to show in this many time slices, so that one client's brief trouble is not blamed on the release.
-const SLICES_MIN: usize = 3;
-const SLICE: u64 = 10 * SECOND;
+pub const SLICES_MIN: usize = 3;
+pub const SLICE: u64 = 10 * SECOND;
 
 /// The minimum sizes of differences that matter.
 #[derive(Debug, Clone, PartialEq)]
@@ -57,6 +61,14 @@ impl Default for Thresholds {
             times: 2.0,
             ignore: Vec::new(),
         }
+    }
+}
+
+impl Thresholds {
+    /// Whether `ignore` names a part of one of these texts.
+    pub fn ignores(&self, texts: &[&str]) -> bool {
+        let mut parts = self.ignore.iter();
+        parts.any(|part| texts.iter().any(|text| text.contains(part)))
     }
 }
 
@@ -131,8 +143,10 @@ pub fn differences<'a>(tables: impl Iterator<Item = &'a Table<'a>>, rules: &Rule
             // The turns of one long conversation would pass for a tail of many requests with many tokens.
             let quantiles = if test.measure.is_binary() || test.measure == Measure::Tokens {
                 &QUANTILES[..1]
-            } else if matches!(rules.subject, Subject::Window { has_anomaly: true, .. }) {
-                &[MEDIAN, QUANTILES[1], 0.98][..]
+            } else if matches!(rules.subject, Subject::Window { has_anomaly: true, .. })
+                || (rules.is_rollout() && test.measure.is_time())
+            {
+                &[MEDIAN, QUANTILES[1], TAIL][..]
             } else {
                 &QUANTILES
             };
@@ -207,8 +221,9 @@ impl<'a, 'r> Test<'a, 'r> {
         self.table.quantile(&self.values, rows, at)
     }
 
-    fn least_increase(&self) -> f32 {
+    fn least_increase(&self, quantile: f64) -> f32 {
         match self.measure {
+            _ if quantile == TAIL && self.rules.is_rollout() => MORE_TAIL_TIME,
             Measure::Calls | Measure::Steps => MORE_CALLS,
             Measure::Tokens => MORE_TOKENS,
             Measure::Awaited => MORE_AWAITED,
@@ -225,7 +240,7 @@ impl<'a, 'r> Test<'a, 'r> {
         if !self.measure.is_binary() && !self.may_be_large(quantile) {
             return None;
         }
-        let has_drifted = self.has_drifted();
+        let has_drifted = self.has_drifted(quantile);
         let is_concurrent_enough = self.measure.is_binary() || self.concurrent.len() >= OLD_MIN;
         let old_rows = if has_drifted && is_concurrent_enough {
             self.concurrent.clone()
@@ -327,15 +342,15 @@ impl<'a, 'r> Test<'a, 'r> {
     fn may_be_large(&self, quantile: f64) -> bool {
         let position = self.new.len() as f64 - self.hits_min(quantile);
         let reached = self.table.nth(&self.values, self.new.clone(), position);
-        let usual_max = (reached / self.rules.thresholds.times).min(reached - self.least_increase());
+        let usual_max = (reached / self.rules.thresholds.times).min(reached - self.least_increase(quantile));
         usual_max >= 0.0 && {
             let above = self.count(&self.table.old_rows(), usual_max.next_up());
             above.of as f64 - above.reweighted_hits() > rank(above.of, quantile)
         }
     }
 
-    /// Whether the old pods' values have grown since minute 0.
-    fn has_drifted(&self) -> bool {
+    /// Whether the old pods' values have grown since minute 0, at a usual quantile or at the tested one.
+    fn has_drifted(&self, quantile: f64) -> bool {
         let before = self.table.rows(Period::Before, Period::Before);
         if before.is_empty() || self.concurrent.is_empty() {
             return false;
@@ -345,7 +360,8 @@ impl<'a, 'r> Test<'a, 'r> {
             return p(1.0) <= CONCURRENT_LEVEL;
         }
         let limit = |at| (self.quantile(before.clone(), at) * DRIFT).max(f32::MIN_POSITIVE);
-        QUANTILES.into_iter().any(|at| p(limit(at)) <= CONCURRENT_LEVEL / 2.0)
+        let mut quantiles = QUANTILES.into_iter().chain((quantile == TAIL).then_some(TAIL));
+        quantiles.any(|at| p(limit(at)) <= CONCURRENT_LEVEL / 2.0)
     }
 
     fn limit(&self, old_rows: &Range<usize>, at: f64) -> f32 {
@@ -361,7 +377,7 @@ impl<'a, 'r> Test<'a, 'r> {
                 .map(|rows| self.quantile(rows.into_iter(), at))
                 .fold(usual, f32::max);
         }
-        (usual * self.rules.thresholds.times).max(usual + self.least_increase())
+        (usual * self.rules.thresholds.times).max(usual + self.least_increase(at))
     }
 
     /// The positions of these requests, for each pod that has enough of them.

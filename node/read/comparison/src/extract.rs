@@ -1,8 +1,9 @@
 //! Finds the requests in a chunk; [`measure`] then reduces them to facts.
 //!
 //! The classifier says which spans begin a request, and which have failed. A request consists of that
-//! span and its descendants in the same pod, so a trace may pass through both versions. Only the earliest request of
-//! each operation in a trace counts, because retries and calls in a loop are not independent. For a selection, the
+//! span and its descendants in the same pod, so a trace may pass through both versions. Retries and calls in a loop are
+//! not independent. So of a trace's requests to one operation and side, a rollout measures one that failed and one that did not,
+//! and each has the weight of all that are like it. For a selection, the
 //! whole trace is the request. For "what changed?", [`services`] finds the requests to all services.
 
 mod arrivals;
@@ -27,6 +28,7 @@ use query::source::{Chunk, ColumnRef, Expected, TimeRange, TraceRows};
 use query::trace_reader::{Groups, NONE, TraceReader, TreeNode};
 use query::value::Static;
 use query::{Result, SearchPlan};
+use twox_hash::XxHash3_64;
 
 use crate::facts::{Operation, Request, Requests, text};
 use crate::is_within;
@@ -87,6 +89,8 @@ struct Extraction<'a> {
     extents: Vec<Range<usize>>,
     /// By request: the row of its first span's parent.
     parents: Vec<Option<u32>>,
+    /// By request: the number of the trace's requests that it stands for.
+    repeats: Vec<u32>,
     found: Extracted,
 }
 
@@ -127,6 +131,7 @@ pub(crate) fn extract(
         classified: Classified::default(),
         extents: Vec::new(),
         parents: Vec::new(),
+        repeats: Vec::new(),
         found: Extracted {
             levels: collector.levels(),
             ..Extracted::default()
@@ -237,12 +242,12 @@ impl Extraction<'_> {
 
         let levels = self.found.levels;
         let mut operations = HashMap::new();
-        let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
+        let (mut tree, mut members, mut candidates) = (Vec::new(), Members::default(), Vec::new());
         let ordinals = self.whole_traces(&rows, |id| levels.keeps(OLD, id) || levels.keeps(NEW, id));
         self.classified = self.reader.classify(&ordinals)?;
         for ordinal in ordinals {
             self.reader.tree(ordinal, &mut tree)?;
-            firsts.clear();
+            candidates.clear();
             for (at, node) in tree.iter().enumerate() {
                 let verdict = self.classified.verdict(node.row);
                 if verdict.role != Role::Request || rows.binary_search(&node.row).is_err() {
@@ -273,14 +278,21 @@ impl Extraction<'_> {
                     };
                     self.found.requests.operations.intern(&operation)
                 });
-                firsts.push((*operation, self.starts[row], at, stratum));
+                candidates.push(Candidate {
+                    operation: *operation,
+                    stratum,
+                    has_failed: verdict.has_own_failure(),
+                    start: self.starts[row],
+                    position: at,
+                });
             }
-            firsts.sort_unstable();
-            firsts.dedup_by_key(|(operation, ..)| *operation);
-            firsts.retain(|(.., stratum)| levels.keeps(*stratum, &self.traces.ids[ordinal as usize]));
-            members.assign(&tree, firsts.iter().map(|(_, _, at, _)| *at), self);
-            for ((operation, _, at, stratum), spans) in firsts.iter().zip(&members.spans) {
-                self.add(spans, self.sender(&tree, *at), *operation, *stratum);
+            let trace = self.traces.ids[ordinal as usize];
+            candidates.retain(|one| levels.keeps(one.stratum, &trace));
+            let chosen = representatives(&mut candidates, &trace);
+            members.assign(&tree, chosen.iter().map(|(one, _)| one.position), self);
+            for ((one, repeats), spans) in chosen.iter().zip(&members.spans) {
+                self.add(spans, self.sender(&tree, one.position), one.operation, one.stratum);
+                self.repeats.last_mut().into_iter().for_each(|last| *last = *repeats);
             }
         }
         Ok(())
@@ -368,6 +380,7 @@ impl Extraction<'_> {
     fn add(&mut self, spans: &[TreeNode], parent: Option<&TreeNode>, operation: u32, stratum: u8) {
         let row = spans[0].row;
         self.parents.push(parent.map(|parent| parent.row));
+        self.repeats.push(1);
         self.extents.push(self.spans.len()..self.spans.len() + spans.len());
         self.spans.extend_from_slice(spans);
         let request = Request {
@@ -381,6 +394,30 @@ impl Extraction<'_> {
         };
         self.found.requests.rows.push(request);
     }
+}
+
+/// A request of a rollout that may be measured.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    operation: u32,
+    stratum: u8,
+    has_failed: bool,
+    start: u64,
+    /// In the trace's tree.
+    position: usize,
+}
+
+/// One of each group of alike requests, with the size of the group. The trace's id chooses it, so that the first request of a loop
+/// is as likely as the last.
+fn representatives(candidates: &mut [Candidate], trace: &TraceId) -> Vec<(Candidate, u32)> {
+    candidates.sort_unstable();
+    let kind = |one: &Candidate| (one.operation, one.stratum, one.has_failed);
+    let groups = candidates.chunk_by(|one, next| kind(one) == kind(next));
+    // Sampling levels use the high bits of the same hash.
+    let choice = XxHash3_64::oneshot(&trace.0) as u32 as usize;
+    groups
+        .map(|group| (group[choice % group.len()], group.len() as u32))
+        .collect()
 }
 
 fn name_at(names: &Groups, row: u32) -> String {

@@ -1,6 +1,7 @@
 //! Turns significant differences into findings: one per cause, with a message and example traces, most important first.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use conventions::is_generic_name;
 
@@ -202,12 +203,9 @@ impl<'a> Effect<'a> {
         } = self.difference;
         let (fact, operation) = (self.fact, table.operation);
         let message = format!("{}: {}", short(&operation.name), self.words(time, rules, service));
-        let texts = [&*message, &*operation.name, fact.name(), fact.detail()];
         let is_ignored = rules
             .thresholds
-            .ignore
-            .iter()
-            .any(|part| texts.iter().any(|text| text.contains(part)));
+            .ignores(&[&message, &operation.name, fact.name(), fact.detail()]);
         let [caller, callee] = self.link(service);
         let kind = match self.measure {
             Measure::Failed | Measure::Error => Kind::Errors,
@@ -242,13 +240,28 @@ impl<'a> Effect<'a> {
             times: (values[0] > 0.0).then(|| rounded(values[1] / values[0])),
             confidence: rounded(confidence),
             filter: self.filter(rules, service),
-            requests: Sides {
-                old: [old.hits, old.of],
-                new: [new.hits, new.of],
+            requests: match rules.is_rollout() {
+                true => self.stored_requests(),
+                false => Sides {
+                    old: [old.hits, old.of],
+                    new: [new.hits, new.of],
+                },
             },
             traces: self.traces.clone(),
             effects: Vec::new(),
             clue: rules.is_rollout().then(|| Clue::of(self)),
+        }
+    }
+
+    /// The hits and all requests of each side of a rollout, with the repeats that each row stands for.
+    fn stored_requests(&self) -> Sides<[usize; 2]> {
+        let Difference { table, column, .. } = self.difference;
+        let values = table.sum(|other| std::ptr::eq(other, column));
+        let is_hit = |at: &usize| values[*at] >= self.difference.limit;
+        let count = |rows: &Range<usize>| [table.stored(rows.clone().filter(is_hit)), table.stored(rows.clone())];
+        Sides {
+            old: count(&self.difference.old_rows),
+            new: count(&self.difference.new_rows),
         }
     }
 

@@ -10,6 +10,7 @@
 //! Invariant: nothing here does I/O or reads a clock. The caller supplies the chunks, and must not request a verdict if one
 //! could not be read.
 
+pub mod all_clear;
 pub mod answer;
 mod cache;
 mod codec;

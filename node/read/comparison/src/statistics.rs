@@ -91,6 +91,16 @@ impl Count {
         weights.merge(other.miss_weights);
     }
 
+    /// The requests of both.
+    #[must_use]
+    pub fn merged(mut self, other: Self) -> Self {
+        self.hits += other.hits;
+        self.of += other.of;
+        self.hit_weights.merge(other.hit_weights);
+        self.miss_weights.merge(other.miss_weights);
+        self
+    }
+
     /// The requests that all stored ones stand for.
     pub fn weight(self) -> f64 {
         self.hit_weights.sum + self.miss_weights.sum
@@ -150,6 +160,16 @@ impl Count {
 /// A sampler that prefers hits, or one side, leaves the odds ratio as it is, so the stored requests can be tested. If it prefers
 /// hits more on one side, hits and the others are each thinned to the lower rate of the two sides.
 pub fn fisher(old: Count, new: Count) -> f64 {
+    let p = fisher_thinned(old, new);
+    // Among mixed weights, the heavy hits may be missing by chance. Thinning may then only weaken the evidence.
+    match old.has_known_rates() && new.has_known_rates() {
+        true => p,
+        false => p.max(fisher_unweighted(old, new)),
+    }
+}
+
+/// [`fisher`] by the weights alone. It suits sides whose stored requests stand for different numbers of requests by design.
+pub(crate) fn fisher_thinned(old: Count, new: Count) -> f64 {
     let (Some(new_hits), Some(old_misses)) = (new.hit_weights.effective_weight(), old.miss_weights.effective_weight())
     else {
         return 1.0;
@@ -161,15 +181,10 @@ pub fn fisher(old: Count, new: Count) -> f64 {
     let side_ratio = 1.0_f64.max(hit_ratio.min(miss_ratio)).min(hit_ratio.max(miss_ratio));
     let hit_weight = old_hits.max(new_hits / side_ratio);
     let miss_weight = old_misses.max(new_misses / side_ratio);
-    let p = fisher_unweighted(
+    fisher_unweighted(
         old.thinned(hit_weight, miss_weight),
         new.thinned(hit_weight * side_ratio, miss_weight * side_ratio),
-    );
-    // Among mixed weights, the heavy hits may be missing by chance. Thinning may then only weaken the evidence.
-    match old.has_known_rates() && new.has_known_rates() {
-        true => p,
-        false => p.max(fisher_unweighted(old, new)),
-    }
+    )
 }
 
 fn fisher_unweighted(mut old: Count, mut new: Count) -> f64 {

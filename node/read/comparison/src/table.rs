@@ -114,8 +114,8 @@ pub fn compared_share(tables: &[Table<'_>], is_compared: impl Fn(&Table<'_>) -> 
 /// The requests of all tables by side.
 pub fn request_counts(tables: &[Table<'_>]) -> Sides<usize> {
     Sides {
-        old: tables.iter().map(|table| table.old_rows().len()).sum(),
-        new: tables.iter().map(|table| table.new_rows().len()).sum(),
+        old: tables.iter().map(|table| table.stored(table.old_rows())).sum(),
+        new: tables.iter().map(|table| table.stored(table.new_rows())).sum(),
     }
 }
 
@@ -232,6 +232,12 @@ impl<'a> Table<'a> {
         self.sum(|column| column.measure == measure)
     }
 
+    /// The stored requests at these positions. In a rollout, a row also stands for its repeats in the same trace.
+    pub(crate) fn stored(&self, rows: impl Iterator<Item = usize>) -> usize {
+        let repeats = self.total(Measure::Weight);
+        rows.map(|at| repeats[at].max(1.0) as usize).sum()
+    }
+
     /// The requests that those at these positions stand for.
     pub fn weight(&self, rows: impl IntoIterator<Item = usize>) -> f64 {
         Request::total_weight(rows.into_iter().map(|at| self.requests[at]))
@@ -284,7 +290,7 @@ impl<'a> Table<'a> {
         let durations = &self.durations;
         let side = |rows: Range<usize>| {
             (!rows.is_empty()).then(|| SideSummary {
-                requests: rows.len(),
+                requests: self.stored(rows.clone()),
                 errors: rounded(self.count(&failed, rows.clone(), 1.0).share()),
                 p50: rounded(self.quantile(durations, rows.clone(), 0.5).into()),
                 p95: rounded(self.quantile(durations, rows.clone(), 0.95).into()),

@@ -3,10 +3,13 @@
 //! ```text
 //! chunks ─► pods::Inventory ─► plan::Plan ─► scan::Collector ─► facts::Requests ─► verdict::judge ─► answer::Answer
 //! ```
-//! docs/query/rollouts.md states the rules, and `ground_truth.rs` among the tests of `comparison` measures their accuracy.
+//! Each environment of the service takes this way, and `environments` makes one answer of theirs.
+//! docs/development/design/verdicts.md states the rules, and `ground_truth.rs` among the tests of `comparison` measures their accuracy.
 //!
 //! Invariant: without a stride, an answer depends neither on how traces are cut into chunks nor on the order of the chunks.
 
+mod environments;
+mod failures;
 pub mod plan;
 mod reading;
 pub mod verdict;

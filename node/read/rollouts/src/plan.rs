@@ -1,4 +1,6 @@
 //! Decides from an inventory which pods are new and which old, when minute 0 was, and which verdict is due.
+//!
+//! Each environment and namespace of a service has rollouts of its own, so each gets a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,7 +8,7 @@ use std::sync::Arc;
 use query::SearchPlan;
 use query::source::TimeRange;
 
-use crate::verdict::{Checkpoint, MINUTES};
+use crate::verdict::{Checkpoint, MINUTES, PASS_MINUTES};
 use comparison::answer::{Answer, Version};
 use comparison::pods::{Activity, Inventory, Pod, version_numbers};
 use comparison::scan::{PodSet, Scan, Side, Stride, Unit};
@@ -21,6 +23,10 @@ const SILENCE: u64 = 2 * MINUTE;
 /// Releases that begin within this time are ordered by version: both may have run before the window.
 const SAME_START: u64 = MINUTE;
 const VERSIONS_MAX: usize = 50;
+/// Each rollout costs a scan, so one answer judges no more.
+const ROLLOUTS_MAX: usize = 16;
+/// An answer lists no more environments and namespaces.
+const PLACES_MAX: usize = 50;
 
 /// The parameter `old` or `new`.
 #[derive(Debug, Clone, Default)]
@@ -73,7 +79,16 @@ pub struct Plan {
     pub heading: Answer,
     pub checkpoint: Checkpoint,
     pub scans: Vec<Scan>,
+    /// The end of the time that was asked about. It may lie many minutes after the checkpoint.
+    pub(crate) until_unix_nanos: u64,
+    /// The old and the new pods; `None` if a filter selects a side, or if old pods of a certain name ran at an earlier time.
+    pub(crate) pods: Option<[Vec<Pod>; 2]>,
 }
+
+/// For each environment and namespace of a service, the newest rollout first: the comparison that is due, or an inconclusive
+/// answer with the reason why there is none. It is never empty.
+#[derive(Debug)]
+pub struct Plans(pub Vec<Result<Plan, Box<Answer>>>);
 
 /// The pods of the latest attempt to run one release.
 struct Release<'a> {
@@ -84,24 +99,7 @@ struct Release<'a> {
 
 impl Question {
     /// `inventory` holds the pods with spans in the window. If `new` is a filter, only spans that satisfy it count.
-    ///
-    /// Errors: an inconclusive answer with the reason why nothing can be compared.
-    pub fn plan(&self, inventory: &Inventory) -> Result<Plan, Box<Answer>> {
-        let mut heading = Answer::default();
-        match self.decide(inventory, &mut heading) {
-            Ok((checkpoint, scans)) => Ok(Plan {
-                heading,
-                checkpoint,
-                scans,
-            }),
-            Err(reason) => {
-                heading.result.message = reason;
-                Err(Box::new(heading))
-            }
-        }
-    }
-
-    fn decide(&self, inventory: &Inventory, heading: &mut Answer) -> Result<(Checkpoint, Vec<Scan>), String> {
+    pub fn plan(&self, inventory: &Inventory) -> Plans {
         let in_namespace =
             |pod: &Pod| pod.namespace.is_empty() || self.namespace.as_ref().is_none_or(|name| *name == pod.namespace);
         let in_environment = |pod: &Pod| self.environment.as_ref().is_none_or(|name| *name == pod.environment);
@@ -110,16 +108,76 @@ impl Question {
             .iter()
             .filter(|(pod, _)| in_namespace(pod) && in_environment(pod))
             .collect();
-        heading.service = self.service(&pods)?;
-        let releases = releases(pods.iter().copied().filter(|(pod, _)| pod.service == heading.service));
-        heading.versions = releases.iter().take(VERSIONS_MAX).map(Release::version).collect();
-        let new = self.new_pods(&releases, &heading.service)?;
+        let undecided = |service: String, reason: String| {
+            Err(Box::new(Answer {
+                service,
+                environment: self.environment.clone().unwrap_or_default(),
+                ..Answer::inconclusive(reason)
+            }))
+        };
+        let service = match self.service(&pods) {
+            Ok(service) => service,
+            Err(reason) => return Plans(vec![undecided(String::new(), reason)]),
+        };
+        let own = || pods.iter().copied().filter(|(pod, _)| pod.service == service);
+        let mut plans = Vec::new();
+        for environment in BTreeSet::from_iter(own().map(|(pod, _)| &pod.environment)) {
+            let releases = releases(own().filter(|(pod, _)| pod.environment == *environment));
+            let versions = Vec::from_iter(releases.iter().take(VERSIONS_MAX).map(Release::version));
+            let mut namespaces = BTreeMap::<&str, Vec<Release<'_>>>::new();
+            for release in releases {
+                let first = release.pods[0];
+                namespaces.entry(&first.namespace).or_default().push(release);
+            }
+            for (namespace, releases) in &namespaces {
+                let mut heading = Answer {
+                    service: service.clone(),
+                    environment: environment.clone(),
+                    namespace: if namespaces.len() > 1 { namespace } else { "" }.to_owned(),
+                    versions: versions.clone(),
+                    is_negligible: true,
+                    ..Answer::default()
+                };
+                plans.push(self.decide(&pods, releases, &mut heading).map_err(|reason| {
+                    heading.result.message = reason;
+                    Box::new(heading)
+                }));
+            }
+        }
+        plans.sort_by_key(|planned| {
+            let heading = planned.as_ref().map_or_else(|answer| &**answer, |plan| &plan.heading);
+            (
+                planned.is_err(),
+                heading.is_negligible,
+                std::cmp::Reverse(heading.start),
+            )
+        });
+        let due = plans.iter().flatten().count();
+        if due > ROLLOUTS_MAX {
+            let reason = format!("{due} environments and namespaces have a rollout; choose one with env or namespace");
+            plans.splice(ROLLOUTS_MAX..due, [undecided(service.clone(), reason)]);
+        }
+        if plans.is_empty() {
+            plans.push(undecided(service.clone(), self.no_spans(&service)));
+        }
+        plans.truncate(PLACES_MAX);
+        Plans(plans)
+    }
+
+    /// `releases` are those of one environment and namespace. Fills in `heading` as far as it gets.
+    fn decide(
+        &self,
+        pods: &[(&Pod, &Activity)],
+        releases: &[Release<'_>],
+        heading: &mut Answer,
+    ) -> Result<Plan, String> {
+        let new = self.new_pods(releases, &heading.service)?;
         heading.new = self
             .new
             .filter()
             .map_or_else(|| labels(&new.pods, Pod::label), |filter| filter.text().to_owned());
         heading.start = new.first / SECOND;
-        let old_pods = self.old_pods(&pods, &new, heading)?;
+        let (old_pods, listed_old) = self.old_pods(pods, &new, heading)?;
 
         if self.only_running && new.last + SILENCE < self.now_unix_nanos {
             return Err(format!(
@@ -132,6 +190,10 @@ impl Question {
             .min(self.window.end_unix_nanos)
             .min(self.now_unix_nanos.saturating_sub(EXPORT_DELAY));
         let minutes = MINUTES.into_iter().rfind(|minutes| new.first + minutes * MINUTE <= end);
+        // A rollout that has only begun is not one with too little traffic.
+        let until_unix_nanos = self.window.end_unix_nanos.min(self.now_unix_nanos);
+        let is_running = new.last + SILENCE >= until_unix_nanos;
+        heading.is_negligible = !is_running || minutes >= Some(PASS_MINUTES);
         let minutes = minutes.ok_or("the first verdict needs a minute of requests to the new pods; ask again later")?;
         let checkpoint = Checkpoint {
             start_unix_nanos: new.first,
@@ -144,6 +206,9 @@ impl Question {
             Some(Side { pods, filter })
         };
         let first = new.first;
+        let has_filter = self.old.filter().or(self.new.filter()).is_some();
+        let is_counted = !has_filter && (self.ago.is_none() || self.old.name().is_none());
+        let pods = is_counted.then(|| [listed_old, new.pods.iter().copied().cloned().collect()]);
         let (old, new) = (side(old_pods, &self.old), side(listed(&new.pods), &self.new));
         let scan = |window, old, new| Scan {
             window,
@@ -155,13 +220,22 @@ impl Question {
             service: Some(heading.service.clone()),
             details_of: None,
         };
-        let Some(ago) = self.ago else {
-            return Ok((checkpoint, vec![scan(window, old, new)]));
+        let scans = match self.ago {
+            None => vec![scan(window, old, new)],
+            Some(ago) => {
+                let earlier = |time: u64| time.saturating_sub(ago).min(first.saturating_sub(1));
+                let before = between(earlier(window.start_unix_nanos), earlier(window.end_unix_nanos));
+                let since = between(first, window.end_unix_nanos);
+                vec![scan(before, old, None), scan(since, None, new)]
+            }
         };
-        let earlier = |time: u64| time.saturating_sub(ago).min(first.saturating_sub(1));
-        let before = between(earlier(window.start_unix_nanos), earlier(window.end_unix_nanos));
-        let since = between(first, window.end_unix_nanos);
-        Ok((checkpoint, vec![scan(before, old, None), scan(since, None, new)]))
+        Ok(Plan {
+            heading: heading.clone(),
+            checkpoint,
+            scans,
+            until_unix_nanos,
+            pods,
+        })
     }
 
     fn service(&self, pods: &[(&Pod, &Activity)]) -> Result<String, String> {
@@ -216,8 +290,13 @@ impl Question {
         Ok(new)
     }
 
-    /// Also writes the old side's name to `heading`.
-    fn old_pods(&self, pods: &[(&Pod, &Activity)], new: &Release<'_>, heading: &mut Answer) -> Result<PodSet, String> {
+    /// The old side, and those of its pods that are known. Also writes its name to `heading`.
+    fn old_pods(
+        &self,
+        pods: &[(&Pod, &Activity)],
+        new: &Release<'_>,
+        heading: &mut Answer,
+    ) -> Result<(PodSet, Vec<Pod>), String> {
         let like = new.pods[0];
         if self.ago.is_some() || self.new.filter().is_some() || self.old.filter().is_some() {
             let named = self.old.name().or(self.old.filter().map(|filter| filter.text()));
@@ -225,7 +304,8 @@ impl Question {
                 Some(ago) => format!("{} {ago} earlier", named.unwrap_or("itself")),
                 None => named.unwrap_or("its other requests").to_owned(),
             };
-            return Ok(PodSet::SameService(like.clone(), self.old.name().map(str::to_owned)));
+            let same = PodSet::SameService(like.clone(), self.old.name().map(str::to_owned));
+            return Ok((same, vec![like.clone()]));
         }
         let new_releases: BTreeSet<_> = new.pods.iter().map(|pod| (&pod.workload, pod.release())).collect();
         let active = pods
@@ -267,7 +347,7 @@ impl Question {
             heading.old = format!("{} ({})", heading.old, labels(&old, Pod::release));
             heading.new = format!("{} ({})", heading.new, labels(&new.pods, Pod::release));
         }
-        Ok(listed(&old))
+        Ok((listed(&old), old.into_iter().cloned().collect()))
     }
 }
 

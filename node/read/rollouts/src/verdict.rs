@@ -12,13 +12,17 @@ use comparison::scan::NEW;
 use comparison::shapes;
 use comparison::table::{OPERATIONS_MAX, Period, Table, compared_share, request_counts, tables};
 
+use crate::failures::{Check, Excess};
+
 /// The checkpoints, in minutes after the first request to the new pods.
 pub const MINUTES: [u64; 8] = [1, 2, 3, 5, 10, 20, 40, 60];
 /// A pass needs `PASS_MINUTES` minutes, and `PASS_REQUESTS` new requests in each of the operations that make up
 /// `PASS_SHARE` of the old traffic.
-const PASS_MINUTES: u64 = 3;
+pub(crate) const PASS_MINUTES: u64 = 3;
 const PASS_REQUESTS: usize = 50;
 const PASS_SHARE: f64 = 0.9;
+
+pub(crate) const OLD_PODS_MAY_TOO: &str = "the old pods may do the same now; wait for more of their requests";
 
 /// A verdict on a part of the chunks needs this many requests a side, so that it still sees errors in 1 % of them.
 const SAMPLED_MIN: usize = 3_000;
@@ -44,10 +48,23 @@ impl Checkpoint {
         self.start_unix_nanos + self.minutes * MINUTE
     }
 
-    fn period(self, request: &Request) -> Option<Period> {
+    /// Counted from 1.
+    fn number(self) -> usize {
+        MINUTES.partition_point(|minutes| *minutes <= self.minutes)
+    }
+
+    /// The significance level.
+    pub(crate) fn level(self) -> f64 {
+        0.01 / (self.number() * (self.number() + 1)) as f64
+    }
+
+    /// `last_old` is the start of the last old request. Its minute shows the state in which the new pods took over, as that of an
+    /// outage before a hotfix, so it counts as concurrent.
+    fn period(self, request: &Request, last_old: u64) -> Option<Period> {
         let is_new = request.stratum == NEW;
         let Some(age) = request.start_unix_nanos.checked_sub(self.start_unix_nanos) else {
-            return (!is_new).then_some(Period::Before);
+            let is_last = request.start_unix_nanos + MINUTE > last_old;
+            return (!is_new).then_some(if is_last { Period::OldEarly } else { Period::Before });
         };
         match (is_new, age / (self.minutes * MINUTE / 2)) {
             (false, 0) => Some(Period::OldEarly),
@@ -61,19 +78,21 @@ impl Checkpoint {
 
 /// Completes `heading` with the verdict. Requests after the checkpoint are ignored.
 pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thresholds: &Thresholds) -> Answer {
-    let (mut tables, left_out) = tables(requests, OPERATIONS_MAX, |request| checkpoint.period(request));
+    let old = requests.rows.iter().filter(|request| request.stratum != NEW);
+    let last_old = old.map(|request| request.start_unix_nanos).max().unwrap_or(0);
+    let period = |request: &Request| checkpoint.period(request, last_old);
+    let (mut tables, left_out) = tables(requests, OPERATIONS_MAX, period);
     tables.sort_by(|a, b| b.share.total_cmp(&a.share));
     let vanished = shapes::examine(&mut tables, OLD_MIN);
-    let number = MINUTES.partition_point(|minutes| *minutes <= checkpoint.minutes);
     let rules = Rules {
         thresholds,
-        level: 0.01 / (number * (number + 1)) as f64,
+        level: checkpoint.level(),
         subject: Subject::Rollout,
         together: tables
             .iter()
             .any(|table| !table.rows(Period::OldLate, Period::OldLate).is_empty()),
         // Times are not compared in the first minute, which is a cold start.
-        timed_min: if number > 1 { TIMED_MIN } else { usize::MAX },
+        timed_min: if checkpoint.number() > 1 { TIMED_MIN } else { usize::MAX },
     };
     let (confirmed, unconfirmed) = differences(tables.iter().chain(&vanished), &rules)
         .into_iter()
@@ -87,21 +106,38 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
             slower.get_or_insert_with(|| finding.message.clone());
         }
     }
+    let mut doubted = None;
+    if !findings.iter().any(|finding| finding.fails) {
+        let check = Check {
+            requests,
+            findings: &findings,
+            rules: &rules,
+            service: &heading.service,
+        };
+        if let Some(Excess { finding, doubt }) = check.run(period) {
+            doubted = doubt.map(|doubt| format!("{}, but {doubt}", finding.message));
+            findings.insert(0, finding);
+        }
+    }
     findings.sort_by_key(|finding| !finding.fails);
     let compared = compared_share(&tables, is_compared);
     let counts = request_counts(&tables);
 
+    let mut is_waiting = false;
     let (verdict, message) = if let Some(finding) = findings.iter().find(|finding| finding.fails) {
         (Verdict::Fail, finding.message.clone())
+    } else if let Some(message) = doubted {
+        (Verdict::Inconclusive, message)
     } else if let Some(message) = slower {
         let advice = "no old pod runs beside the new ones to show that the release is the reason; roll back, or name it in ignore";
         (Verdict::Inconclusive, format!("{message}, but {advice}"))
     } else if let Some(Finding { message, .. }) = unconfirmed_findings.iter().find(|finding| finding.fails) {
-        let message = format!("{message}, but the old pods may do the same now; wait for more of their requests");
-        (Verdict::Inconclusive, message)
+        (Verdict::Inconclusive, format!("{message}, but {OLD_PODS_MAY_TOO}"))
     } else if compared < PASS_SHARE {
+        is_waiting = true;
         (Verdict::Inconclusive, too_little_traffic(&tables, compared))
     } else if checkpoint.minutes < PASS_MINUTES {
+        is_waiting = true;
         let message = format!("no regression so far; a rollout passes after {PASS_MINUTES} minutes at the earliest");
         (Verdict::Inconclusive, message)
     } else {
@@ -114,6 +150,7 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
     };
     Answer {
         result: Outcome { verdict, message },
+        is_negligible: heading.is_negligible && is_waiting,
         minutes: checkpoint.minutes,
         compared: rounded(compared),
         together: rules.together,
@@ -126,6 +163,41 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
             .collect(),
         ..heading
     }
+}
+
+/// Why a pass is out of date, if the new pods have begun to fail after its checkpoint. Only a checkpoint can fail a rollout, because
+/// this test is repeated with every question.
+pub(crate) fn later_failures(
+    passed: &Answer,
+    requests: &Requests,
+    checkpoint: Checkpoint,
+    thresholds: &Thresholds,
+) -> Option<String> {
+    let period = |request: &Request| match (request.stratum == NEW, request.start_unix_nanos >= checkpoint.end()) {
+        (true, is_later) => is_later.then_some(Period::NewLate),
+        (false, true) => Some(Period::OldLate),
+        (false, false) => Some(Period::Before),
+    };
+    let check = Check {
+        requests,
+        findings: &passed.findings,
+        rules: &Rules {
+            thresholds,
+            level: checkpoint.level(),
+            subject: Subject::Rollout,
+            together: passed.together,
+            timed_min: TIMED_MIN,
+        },
+        service: &passed.service,
+    };
+    let Excess { finding, doubt } = check.run(period)?;
+    (finding.fails || doubt.is_some()).then(|| {
+        let minutes = checkpoint.minutes;
+        format!(
+            "no regression until minute {minutes}, but since then: {}",
+            finding.message
+        )
+    })
 }
 
 fn is_compared(table: &Table<'_>) -> bool {

@@ -54,6 +54,12 @@ impl Absence {
         self.cause.since..(self.fall.sides[1].end_unix_nanos / SECOND).min(self.cause.since + 3_600)
     }
 
+    /// Whether spans that are late would look the same: those of a whole service are missing. A consumer is known to be behind
+    /// while the spans of its producers arrive.
+    pub(crate) fn may_be_late(&self) -> bool {
+        self.is_silence || (self.cause.operation.is_empty() && !self.is_consumer)
+    }
+
     pub(crate) fn has(&self, key: &counts::Key) -> bool {
         self.cause.may_be_in(key.service.environment())
             && self

@@ -21,11 +21,14 @@ const OUTAGE_SECONDS: [f64; 2] = [40.0, 90.0];
 /// Any other harm has to last this long. Cold starts, failovers and pauses are over sooner.
 const LASTED: u64 = 210;
 /// Spans that have not come for this long are no longer taken for late.
-const SILENT: u64 = 240;
+pub(crate) const SILENT: u64 = 240;
 /// The newest minute lacks the requests that are still running, so a recovery is believed only after this time.
 const SETTLED: u64 = 90;
 /// An operation without requests for this long is no longer harmed.
 const UNUSED: u64 = 30 * 60;
+/// A slow one is no longer slow after this time, if so many of its requests have stayed away.
+const SLOW_UNUSED: u64 = 10 * 60;
+const UNUSED_SPANS: f64 = 10.0;
 /// The present harm is that of this many minutes.
 const PRESENT: usize = 5;
 
@@ -85,6 +88,9 @@ pub(crate) struct Anomaly {
     pub(crate) is_serious: bool,
     /// Whether it is a far worse stage of another anomaly.
     pub(crate) is_escalation: bool,
+    /// Whether it is an absence whose onset has moved on since an earlier run, as it does for spans that are late.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_late: bool,
     /// The share of its requests that other anomalies of its incident count too.
     pub(crate) repeated: f64,
     /// When its traces were read for an alert.
@@ -275,7 +281,10 @@ impl Anomaly {
         if !harmed.is_empty() {
             self.seen = history.time_of(onset + harmed.len());
         }
-        self.is_over = self.has_ended(history, &line) || history.time_of(end) >= self.seen + UNUSED;
+        let unharmed = history.time_of(end).saturating_sub(self.seen);
+        let missing = Cell::sum(harmed).spans * unharmed as f64 / history.seconds(onset..onset + harmed.len());
+        let has_left = self.harm == Harm::Slowness && unharmed >= SLOW_UNUSED && missing >= UNUSED_SPANS;
+        self.is_over = self.has_ended(history, &line) || unharmed >= UNUSED || (has_left && self.is_unused(history));
         let inner = harmed.get(1..harmed.len().saturating_sub(usize::from(self.is_over)));
         let inner = inner.map(Cell::sum).filter(|inner| inner.spans > 0.0);
         self.measured = Shares {
@@ -293,6 +302,15 @@ impl Anomaly {
         let is_lasting =
             self.seen >= self.since + LASTED && (0..3).all(|part| excess(third(part)) > excess(harmed) / 4.0);
         self.is_serious |= (is_severe && self.seen >= self.since + SETTLED) || is_lasting;
+    }
+
+    /// Whether its operation has had no requests for a while, and none that would show a recovery.
+    pub(crate) fn is_unused(&self, history: &History) -> bool {
+        let counted = history.line(&history.operations, |key| self.scope.has(key), None);
+        // The minute after the last harm may have a few healthy requests by chance.
+        self.harm != Harm::Absence
+            && history.end >= self.seen + SLOW_UNUSED
+            && Cell::sum(&counted[history.minute_of(self.seen + 60)..]).spans == 0.0
     }
 
     fn share_in_baseline(&self, history: &History, line: &[Cell]) -> Option<f64> {

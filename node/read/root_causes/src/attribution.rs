@@ -27,6 +27,8 @@ const TIMES: [f32; 3] = [2.0, 1.25, 8.0];
 const EARLIER_MAX: u64 = 60;
 /// New pods may fail this share of an operation's requests while they start.
 const STARTING_FAILURES: f64 = 0.1;
+/// Failures of this share matter more than latency, even before they have lasted.
+const LEADING_FAILURES: f64 = 0.05;
 /// This many sampled hits tell of their anomaly.
 pub(crate) const SAMPLED_HITS_MIN: usize = 5;
 
@@ -161,13 +163,19 @@ fn first_affected(all: &Requests, window: TimeRange, group: &[Anomaly], causes: 
 fn causes_of(observed: &Observed, windows: Windows, group: &[Anomaly]) -> Vec<Cause> {
     let all = &observed.requests;
     let hits = Vec::from_iter(group.iter().map(|anomaly| anomaly.sampled_hits(all, windows.new)));
+    let is_outage = |one: &Anomaly| one.harm == Harm::Failure && (one.is_serious || one.unusual >= LEADING_FAILURES);
+    let harm = if group.iter().any(is_outage) {
+        Harm::Failure
+    } else {
+        Harm::Slowness
+    };
     let at_factor = |times| {
         let thresholds = Thresholds {
             errors: Thresholds::default().errors / 2.0,
             times,
             ignore: Vec::new(),
         };
-        let mut causes = compare(observed, windows, &thresholds, LEVEL, true).causes;
+        let mut causes = compare(observed, windows, &thresholds, LEVEL, Some(harm)).causes;
         causes.retain_mut(|cause| {
             let reached = with_callers(observed, cause);
             for (anomaly, hits) in group.iter().zip(&hits) {

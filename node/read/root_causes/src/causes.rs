@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use hashbrown::HashMap;
 use model::TraceId;
 
+use crate::anomaly::Harm;
 use crate::fallout::{self, timed_out};
 use crate::peers::Peers;
 use crate::{Observed, Windows};
@@ -141,12 +142,14 @@ pub(crate) struct Suspect<'a> {
     pub(crate) evidence: Vec<Evidence<'a>>,
 }
 
-/// Most important first. Services that only have vanished calls come last, because those add no time.
+/// Most important first. Services that only have vanished calls come last, because those add no time. If the harm
+/// that counts have shown is failure, a service that both fails and is slow is described by its errors.
 pub(crate) fn suspects<'a>(
     observed: &'a Observed,
     times: &'a [Table<'a>],
     effects: &'a [Effect<'a>],
     totals: &Totals,
+    counted: Option<Harm>,
 ) -> Vec<Suspect<'a>> {
     let mut rest = Vec::new();
     for effects in effects.chunk_by(|one, next| one.difference.table.operation == next.difference.table.operation) {
@@ -176,6 +179,7 @@ pub(crate) fn suspects<'a>(
         let telling = |one: &Evidence<'_>| {
             let is_outgoing = one.effect.measure == Measure::Transit && one.service != service;
             (
+                counted == Some(Harm::Failure) && fails_requests(&observed.requests, one.effect),
                 one.impact * if is_outgoing { MINOR } else { 1.0 },
                 one.effect.affected(),
             )
@@ -205,11 +209,16 @@ fn is_rejection(requests: &Requests, effect: &Effect<'_>) -> bool {
         .detail()
         .strip_prefix("status ")
         .and_then(|rest| rest.split(':').next());
-    let failed = fallout::hits(effect).filter(|row| requests.value_of(row, Measure::Failed).is_some());
     matches!(
         status,
         Some("400" | "404" | "410" | "422" | "NOT_FOUND" | "INVALID_ARGUMENT")
-    ) && 2.0 * Request::total_weight(failed) < effect.hit_weight()
+    ) && !fails_requests(requests, effect)
+}
+
+/// Whether it is an error with which most of its requests fail.
+fn fails_requests(requests: &Requests, effect: &Effect<'_>) -> bool {
+    let failed = fallout::hits(effect).filter(|row| requests.value_of(row, Measure::Failed).is_some());
+    effect.measure == Measure::Error && 2.0 * Request::total_weight(failed) >= effect.hit_weight()
 }
 
 /// Differences add up if most requests of one operation have them.

@@ -357,7 +357,7 @@ fn durations_of(minutes: &[Tally]) -> Tally {
 
 /// Pearson's factor by which the hits of these minutes vary more than independent ones; at least 1. The worst tenth of the minutes
 /// is left out, so that a blip does not hide the outage that follows it.
-fn dispersion(line: &[Cell]) -> f64 {
+pub(crate) fn dispersion(line: &[Cell]) -> f64 {
     let mut cells = Vec::from_iter(line.iter().copied().filter(|cell| cell.spans > 0.0));
     cells.sort_by(|a, b| a.share().total_cmp(&b.share()));
     cells.truncate(cells.len() * 9 / 10);

@@ -17,7 +17,7 @@ use crate::answer::{Cause, Note, NoteKind};
 use crate::attribution::{Round, SAMPLED_HITS_MIN};
 use crate::history::{Cell, History, Scope};
 use crate::sampling::{SCANNED_SPANS, add_details, count, observe};
-use crate::seasonality::EarlierDays;
+use crate::seasonality::{EarlierDays, SEASONAL};
 use crate::{scan, search_for, seconds_between};
 use comparison::SECOND;
 use comparison::answer::{Kind, Sides, rounded};
@@ -184,11 +184,9 @@ impl<S: Store> Diagnoser<'_, S> {
                 .partition(|one| is_new(one) && days.is_seasonal(one, &today))
         };
         let (seasonal, rest): (Vec<_>, Vec<_>) = self.store.compute(dividing).await?;
-        found.notes.extend(
-            seasonal
-                .iter()
-                .map(|one| one.symptom().into_note(", as at earlier times")),
-        );
+        found
+            .notes
+            .extend(seasonal.iter().map(|one| one.symptom().into_note(SEASONAL)));
         found.dismissed = seasonal;
         Ok(rest)
     }

@@ -23,8 +23,6 @@ const LATE: u64 = 30;
 struct Candidate<'a> {
     history: &'a History,
     line: &'a [Cell],
-    /// By minute: whether it may be part of the baseline.
-    is_undisturbed: Vec<bool>,
     /// From the onset to the last minute that is judged.
     minutes: Range<usize>,
     /// Requests per second.
@@ -36,12 +34,30 @@ struct Candidate<'a> {
 
 /// An abrupt drop of steady traffic in the last hour. The caller judges its evidence.
 pub(crate) fn traffic_drop(history: &History, scope: &Scope, line: &[Cell]) -> Option<Anomaly> {
-    let found = Candidate::find(history, scope, line).filter(|found| found.was_steady() && found.is_abrupt())?;
+    let found = Candidate::find(history, scope, line).filter(|found| {
+        let per_minute = 60.0 * found.rate_before;
+        was_steady(history, scope, &line[..found.minutes.start], per_minute, found.weight) && found.is_abrupt()
+    })?;
     Some(Anomaly {
         usual: found.rate_before,
         evidence: found.evidence(),
         ..Anomaly::new(scope, Harm::Absence, found.onset_second())
     })
+}
+
+/// Whether requests ran through the first minutes of `history`, which `line` has. Jobs, bots and load tests begin and pause while
+/// other requests go on, and their end is no outage. A span stands for `weight` requests.
+pub(crate) fn was_steady(history: &History, scope: &Scope, line: &[Cell], per_minute: f64, weight: f64) -> bool {
+    let is_undisturbed = history.undisturbed_minutes(&history.disturbed(&scope.environment, None));
+    let before = Vec::from_iter((0..line.len()).filter(|at| is_undisturbed[*at]).map(|at| line[at]));
+    let length = ((2.0 * SPANS_MIN * weight / per_minute).ceil() as usize).max(3);
+    let is_pause = |cells: &&[Cell]| Cell::sum(cells).requests < STEADY * STEADY * per_minute * length as f64;
+    let ran_from_start = before
+        .chunks_exact(length)
+        .next()
+        .is_some_and(|first| !is_pause(&first));
+    let paused_minutes = before.chunks_exact(length).filter(is_pause).count() * length;
+    before.len() >= BASELINE_MIN && ran_from_start && paused_minutes < PAUSES_MAX
 }
 
 impl<'a> Candidate<'a> {
@@ -61,7 +77,6 @@ impl<'a> Candidate<'a> {
         Some(Self {
             history,
             line,
-            is_undisturbed: history.undisturbed_minutes(&disturbed),
             minutes,
             rate_before,
             rate_after,
@@ -74,24 +89,6 @@ impl<'a> Candidate<'a> {
         let expected = self.rate_before * self.history.seconds(self.minutes.clone()) / self.weight;
         let observed = Cell::sum(&self.line[self.minutes.clone()]).requests / self.weight;
         expected - observed + observed * (observed.max(1e-9) / expected).ln()
-    }
-
-    /// Jobs, bots and load tests begin and pause while other requests go on, and their end is no outage.
-    fn was_steady(&self) -> bool {
-        let per_minute = 60.0 * self.rate_before;
-        let before = Vec::from_iter(
-            (0..self.minutes.start)
-                .filter(|at| self.is_undisturbed[*at])
-                .map(|at| self.line[at]),
-        );
-        let length = ((2.0 * SPANS_MIN * self.weight / per_minute).ceil() as usize).max(3);
-        let is_pause = |cells: &&[Cell]| Cell::sum(cells).requests < STEADY * STEADY * per_minute * length as f64;
-        let ran_from_start = before
-            .chunks_exact(length)
-            .next()
-            .is_some_and(|first| !is_pause(&first));
-        let paused_minutes = before.chunks_exact(length).filter(is_pause).count() * length;
-        before.len() >= BASELINE_MIN && ran_from_start && paused_minutes < PAUSES_MAX
     }
 
     /// Evenings come gradually, and leave some requests.

@@ -13,10 +13,9 @@ use counts::definitions::ENVIRONMENT;
 use crate::absence::Absence;
 use crate::answer::{Cause, Changes};
 use crate::causes::CAUSES_MAX;
-use crate::history::resource_condition;
 use crate::{LEVEL, Observed, TRACES_MIN, without_cause};
 use comparison::answer::{Outcome, Sides, rounded};
-use comparison::conditions::all_of;
+use comparison::conditions::{all_of, resource_condition};
 use comparison::facts::{Request, Requests};
 
 /// The environments with the fewest traces share the last part, which bounds the work.

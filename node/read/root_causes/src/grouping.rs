@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::answer::Cause;
 use crate::diagnosis::TOGETHER;
 use crate::report::EFFECTS_MAX;
+use comparison::answer::Kind;
 
 impl Cause {
     /// The things that other services may suffer from too, in words; the narrowest first.
@@ -17,6 +18,11 @@ impl Cause {
             .iter()
             .filter_map(|(key, value)| Some(format!("the flag {}={value}", key.strip_prefix("feature_flag.")?)));
         places.chain(flags).collect()
+    }
+
+    /// Whether `other` is about failed requests and this one is not, so that its message would hide them.
+    pub(crate) fn would_hide(&self, other: &Self) -> bool {
+        other.kind == Kind::Errors && self.kind != Kind::Errors
     }
 
     fn began_with(&self, other: &Self) -> bool {
@@ -76,6 +82,7 @@ pub(crate) fn merge(causes: &mut Vec<Cause>) {
             let is_effect = (other.is_absence || other.is_symptom) && cause.path.contains(&other.service);
             cause.began_with(other)
                 && cause.until.is_none()
+                && !cause.would_hide(other)
                 && (is_same || is_effect || (cause.is_absence && other.is_absence))
         };
         Vec::from_iter(rest.extract_if(.., follows))

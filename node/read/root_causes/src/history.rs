@@ -16,7 +16,7 @@ use crate::sampling::{SCANNED_SPANS, observe};
 use crate::unfinished::running_requests;
 use crate::{Question, search_for};
 use comparison::SECOND;
-use comparison::conditions::{SERVICE, all_of, any_of, equals, is_unnamed, may_be, operation_is, service_is};
+use comparison::conditions::{SERVICE, all_of, is_unnamed, may_be, operation_is, resource_condition, service_is};
 use comparison::facts::{Measure, Operation};
 use comparison::store::Store;
 
@@ -75,10 +75,13 @@ impl Scope {
 
     fn has_named(&self, key: &Key, is_own_name: impl Fn(&str) -> bool) -> bool {
         let is_named = |(kind, name): &(u8, String)| *kind == key.kind && is_own_name(name);
-        key.service.name() == self.service
-            && key.service.environment() == self.environment
-            && key.service.namespace() == self.namespace
-            && self.operation.as_ref().map_or(key.is_incoming(), is_named)
+        self.is_of(&key.service) && self.operation.as_ref().map_or(key.is_incoming(), is_named)
+    }
+
+    pub(crate) fn is_of(&self, service: &Service) -> bool {
+        service.name() == self.service
+            && service.environment() == self.environment
+            && service.namespace() == self.namespace
     }
 
     pub(crate) fn has_sampled(&self, operation: &Operation) -> bool {
@@ -105,15 +108,6 @@ impl Scope {
 
     fn namespace_condition(&self) -> Option<String> {
         (!self.namespace.is_empty()).then(|| resource_condition(&counts::definitions::NAMESPACE, &self.namespace))
-    }
-}
-
-/// A TraceQL condition: one of these attributes has the value, or none has a name if the value is empty.
-pub(crate) fn resource_condition(keys: &[&str], value: &str) -> String {
-    let fields = keys.iter().map(|key| format!("resource.{key}"));
-    match value {
-        "" => all_of(fields.map(|field| Some(is_unnamed(&field)))),
-        _ => any_of(fields.map(|field| equals(&field, value))),
     }
 }
 
@@ -262,6 +256,7 @@ impl History {
                 start_unix_nanos: None,
                 end_unix_nanos: self.end * SECOND,
                 ago: None,
+                now_unix_nanos: self.end * SECOND,
             };
             let scans = question.strided(store, SCANNED_SPANS / 4);
             let all = &observe(store, store.sample(&scans).await?, &scans).await?.requests;
@@ -327,6 +322,12 @@ impl History {
         (self.start + minute as u64 * 60).min(self.end)
     }
 
+    /// The minutes that lie wholly within this time.
+    pub(crate) fn whole_minutes(&self, time: &Range<u64>) -> Range<usize> {
+        let end = self.minute_of(time.end);
+        self.minute_of(time.start + 59).min(end)..end
+    }
+
     /// At least 1. The last minute is not over yet.
     pub(crate) fn seconds(&self, minutes: Range<usize>) -> f64 {
         self.time_of(minutes.end)
@@ -359,6 +360,22 @@ impl History {
                 .for_each(|(at, tally)| line[at as usize].add(&Cell::of(&tally, limit)));
         }
         line
+    }
+
+    /// By minute, the failures among all requests to a service, also among those that begin in it.
+    pub(crate) fn service_line(&self, scope: &Scope) -> Vec<Cell> {
+        self.line(&self.operations, |key| scope.is_of(&key.service), None)
+    }
+
+    /// Each service, with the last minute in which it has a request.
+    pub(crate) fn last_minutes_of_services(&self) -> BTreeMap<Scope, usize> {
+        let all = Vec::from_iter(self.operations.series());
+        let services = all.chunk_by(|one, next| one.key.service == next.key.service);
+        let last_minute = |operations: &[Series<'_>]| {
+            let last = operations.iter().map(|series| series.seen().1).max();
+            (Scope::of(operations[0].key).whole_service(), last.unwrap_or(0) as usize)
+        };
+        services.map(last_minute).collect()
     }
 
     pub(crate) fn tallies(&self, series: &Series<'_>) -> Vec<Tally> {

@@ -26,11 +26,36 @@ use comparison::store::Store;
 /// An incident stays open this long after its last harm, and longer once it has come back.
 const HELD: [u64; 2] = [230, 900];
 const REMEMBERED: u64 = 1_800;
-/// After this time a change is the new normal.
+/// After this time a change is the new baseline, unless requests fail.
 const OPEN_MAX: u64 = 24 * 3_600;
 /// The same fault is a new incident when it spreads to this many times the requests.
 const SPREAD: f64 = 5.0;
 const MESSAGE_BYTES_MAX: usize = 500;
+/// An incident that becomes the baseline must have had no more failures for this long.
+const QUIET: u64 = 300;
+
+/// Why an incident has ended although its requests were not seen to recover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Ending {
+    NewBaseline,
+    NoRequests,
+    /// It stood in for causes whose traces could not be read.
+    Superseded,
+    /// Retention has deleted its spans.
+    Expired,
+}
+
+impl Ending {
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::NewBaseline => "the change has lasted for a day, and now counts as the new baseline",
+            Self::NoRequests => "the affected operations have sent no spans for a while, so their state is unknown",
+            Self::Superseded => "its traces have been read, and any cause in them has an incident of its own",
+            Self::Expired => "its spans have been deleted, so its state is unknown",
+        }
+    }
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -39,6 +64,12 @@ pub struct Incident {
     #[serde(flatten)]
     pub cause: Cause,
     pub is_open: bool,
+    /// `None` while it is open, and after a recovery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ending: Option<Ending>,
+    /// Whether one of its services fails more often than before it, and no other incident names that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_still_failing: bool,
     /// The sum of the charts of the services that `measured` counts.
     pub chart: Chart,
     pub measured: Impact,
@@ -76,6 +107,8 @@ impl Incident {
         let hit_traces = take(&mut cause.hit_traces);
         let mut incident = Self {
             is_open: true,
+            ending: None,
+            is_still_failing: false,
             chart: Chart::default(),
             measured: Impact::default(),
             rollouts: Vec::new(),
@@ -201,7 +234,7 @@ impl Incident {
     /// Whether its harm is over. An open incident is then only held in case it comes back.
     pub fn has_ended(&self) -> bool {
         let dating = self.dating();
-        !self.is_open || (!dating.is_empty() && dating.iter().all(|one| one.is_over))
+        !self.is_open || (!self.is_still_failing && !dating.is_empty() && dating.iter().all(|one| one.is_over))
     }
 
     /// Its impact in the last five minutes.
@@ -286,21 +319,69 @@ impl Incident {
         is_own
     }
 
-    /// False once it can be forgotten.
-    pub(crate) fn follow(&mut self, history: &History) -> bool {
-        let now = history.end;
-        if self.is_open {
-            self.anomalies.iter_mut().for_each(|anomaly| anomaly.follow(history));
-            let nearest = self.nearest();
-            let (lasts, seen) = (
-                nearest.iter().any(|one| !one.is_over),
-                nearest.iter().map(|one| one.seen).max(),
-            );
-            // A stored incident may have no anomalies and no time. It is held until its cause is found again.
-            self.seen = seen.unwrap_or(if self.seen == 0 { now } else { self.seen });
-            self.is_open = lasts || now < self.seen + HELD[usize::from(self.has_relapsed)];
+    /// Brings the anomalies of an open incident up to the end of `history`.
+    pub(crate) fn follow(&mut self, history: &History) {
+        self.anomalies.iter_mut().for_each(|anomaly| anomaly.follow(history));
+        let seen = self.nearest().iter().map(|one| one.seen).max();
+        // A stored incident may have no anomalies and no time. It is held until its cause is found again.
+        self.seen = seen.unwrap_or(if self.seen == 0 { history.end } else { self.seen });
+    }
+
+    /// The reason to end it without a recovery, if there is one.
+    fn due_ending(&self, history: &History) -> Option<Ending> {
+        let dating = self.dating();
+        let lasting = Vec::from_iter(self.nearest().into_iter().filter(|one| !one.is_over));
+        let is_unused = |one: &&Anomaly| one.is_over && one.is_unused(history);
+        // The requests of a slow service that stay away are a drop in traffic, and get an incident of their own.
+        let is_replaced = dating.iter().all(|one| one.harm == Harm::Slowness);
+        if !dating.is_empty() && dating.iter().all(is_unused) && (lasting.is_empty() || is_replaced) {
+            return Some(Ending::NoRequests);
         }
-        now < self.cause.since + OPEN_MAX && (self.is_open || now < self.seen + REMEMBERED)
+        let is_usual = !lasting.is_empty() && lasting.iter().all(|one| one.harm != Harm::Failure);
+        (is_usual && history.end >= self.cause.since + OPEN_MAX).then_some(Ending::NewBaseline)
+    }
+
+    /// The services whose failures it names, as long as it lasts.
+    pub(crate) fn failing_services(&self, history: &History) -> Vec<Scope> {
+        let lasts = self.nearest().iter().any(|one| !one.is_over) && self.due_ending(history).is_none();
+        let failing = self
+            .anomalies
+            .iter()
+            .filter(|one| lasts && one.harm == Harm::Failure && !one.is_over);
+        failing.map(|one| one.scope.whole_service()).collect()
+    }
+
+    /// The service with the cause, and those that suffer from it.
+    pub(crate) fn services(&self) -> BTreeSet<Scope> {
+        let own = Scope {
+            environment: self.cause.environment.clone(),
+            namespace: self.cause.namespace.clone(),
+            service: self.cause.service.clone(),
+            operation: None,
+        };
+        let harmed = self.anomalies.iter().map(|one| one.scope.whole_service());
+        harmed.chain([own]).collect()
+    }
+
+    /// Closes an open incident if it is due to end. `fails_since` tells whether a service has had more failures since a time, and no
+    /// other incident names them.
+    pub(crate) fn close_if_over(&mut self, history: &History, fails_since: impl Fn(&Scope, u64) -> bool) {
+        let (now, ending) = (history.end, self.due_ending(history));
+        let lasts = ending.is_none() && self.nearest().iter().any(|one| !one.is_over);
+        let is_held = ending.is_none() && now < self.seen + HELD[usize::from(self.has_relapsed)];
+        let last_harm = match ending {
+            Some(_) => now.saturating_sub(QUIET),
+            // A caller's last failures may start in the next minute.
+            None => self.seen + 60,
+        };
+        self.is_still_failing = !lasts && self.services().iter().any(|scope| fails_since(scope, last_harm));
+        self.is_open = lasts || is_held || self.is_still_failing;
+        self.ending = ending.filter(|_| !self.is_open);
+    }
+
+    /// Whether a closed incident may still open again.
+    pub(crate) fn may_relapse(&self, now: u64) -> bool {
+        self.ending != Some(Ending::NewBaseline) && now < self.seen + REMEMBERED
     }
 
     pub(crate) fn is_continued_by(&self, new: &Self) -> bool {
@@ -351,6 +432,7 @@ impl Incident {
         self.cause.environment == new.cause.environment
             && !is_escalation
             && match began_together {
+                true if self.cause.would_hide(&new.cause) => has_same_factor && !is_same_service,
                 true => is_near || shares_factor || is_effect,
                 false => {
                     is_same_fault

@@ -8,6 +8,7 @@
 //! | counts | the requests to each operation over time | if a sample that decides has gaps in time |
 //! | earlier days | the same counts | if requests have fallen, or there is an anomaly |
 //! | diagnosis | the traces of the operations that suffer | for an anomaly that no incident explains |
+//! | all-clear | the counts of the last two hours, and of a baseline before them | if nothing seems to have changed |
 //! | details | statements, errors and attributes of a few traces | if there is a cause |
 
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use query::field::Field;
 use query::trace_reader::TraceReader;
 
 use crate::absence::{Absence, absences, unexported};
-use crate::anomaly::{Anomaly, Harm};
+use crate::anomaly::{Anomaly, Harm, SILENT};
 use crate::answer::{Cause, Changes, Findings, NoteKind};
 use crate::causes::CAUSES_MAX;
 use crate::detection::detect;
@@ -28,8 +29,9 @@ use crate::diagnosis::{Diagnoser, TOGETHER};
 use crate::environments::{self, Survey};
 use crate::history::History;
 use crate::pending::pending_changes;
+use crate::ranking::NOTES_MAX;
 use crate::sampling::{SCANNED_SPANS, add_details, count, observe_environments, sample};
-use crate::seasonality::EarlierDays;
+use crate::seasonality::{EarlierDays, SEASONAL};
 use crate::traffic::{Environments, STEP, Traffic};
 use crate::watch::Purpose;
 use crate::{Observed, Question, TRACES_MIN, Watch, grouping};
@@ -43,6 +45,9 @@ use comparison::store::Store;
 
 /// Counts can judge once this many minutes have requests.
 const COUNTED_MINUTES: usize = 8;
+
+/// An answer before its last steps, and the counts of the last two hours if it has read them.
+type Draft = (Changes, Option<Arc<History>>);
 
 /// The effort of a survey.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -131,35 +136,44 @@ impl Question {
         thresholds: &Thresholds,
         watch: &Watch,
     ) -> Result<Changes, S::Error> {
-        let changes = match self.windows() {
-            Some(_) => self.in_window(store, thresholds).await?,
-            None => {
-                self.in_last_hour(store, thresholds, watch.at(self.end_unix_nanos / SECOND))
-                    .await?
-            }
+        let watch = watch.at(self.end_unix_nanos / SECOND);
+        let (changes, history) = match self.windows() {
+            Some(_) => self.in_window(store, thresholds, &watch).await?,
+            None => self.in_last_hour(store, thresholds, &watch).await?,
         };
-        Ok(changes.finish())
+        let mut changes = changes.finish();
+        // Counts cannot be narrowed to the traces of any other search.
+        if changes.result.verdict == Verdict::Same && self.is_by_service() {
+            let history = match history {
+                Some(history) => history,
+                None => watch.with_disturbances(History::recent(store, self.end_unix_nanos / SECOND).await?),
+            };
+            Box::pin(self.check_all_clear(store, history, watch.baselines, thresholds, &mut changes)).await?;
+            changes.notes.truncate(NOTES_MAX);
+        }
+        Ok(changes)
     }
 
-    async fn in_window<S: Store>(&self, store: &S, thresholds: &Thresholds) -> Result<Changes, S::Error> {
+    async fn in_window<S: Store>(&self, store: &S, thresholds: &Thresholds, watch: &Watch) -> Result<Draft, S::Error> {
         let Survey {
             mut changes, absences, ..
         } = self.survey(store, thresholds, THOROUGH).await?;
-        add_absences(store, absences, &mut changes).await;
+        self.add_absences(store, absences, watch, &mut changes).await;
         let may_lack_causes = changes.sampled || changes.causes.is_empty();
-        if may_lack_causes && self.ago.is_none() && self.counts_suffice(thresholds) {
-            let history = History::recent(store, self.end_unix_nanos / SECOND).await?;
-            Box::pin(self.add_unsampled(store, history, &mut changes)).await?;
+        if !(may_lack_causes && self.ago.is_none() && self.counts_suffice(thresholds)) {
+            return Ok((changes, None));
         }
-        Ok(changes)
+        let history = Arc::new(History::recent(store, self.end_unix_nanos / SECOND).await?);
+        Box::pin(self.add_unsampled(store, &history, watch, &mut changes)).await?;
+        Ok((changes, Some(history)))
     }
 
     async fn in_last_hour<S: Store>(
         &self,
         store: &S,
         thresholds: &Thresholds,
-        watch: Watch,
-    ) -> Result<Changes, S::Error> {
+        watch: &Watch,
+    ) -> Result<Draft, S::Error> {
         let end = self.end_unix_nanos / SECOND;
         let mut history = History::recent(store, end).await?;
         let is_large_store = store.step(self.window(), SCANNED_SPANS / 2) > 1;
@@ -181,7 +195,7 @@ impl Question {
             .iter()
             .any(|cause| cause.until.is_none() && !cause.is_uncounted);
         if has_lasting_cause && unconfirmed.is_empty() && watch.open_incidents().is_empty() {
-            return Ok(changes);
+            return Ok((changes, None));
         }
 
         let is_conclusive =
@@ -189,7 +203,8 @@ impl Question {
         if unconfirmed.iter().any(|cause| cause.has_lag) {
             Box::pin(history.add_lags(store)).await?;
         }
-        let counted = Box::pin(self.by_counts(store, history, watch, method.purpose())).await?;
+        let history = watch.with_disturbances(history);
+        let counted = Box::pin(self.by_counts(store, &history, watch.clone(), method.purpose())).await?;
         if let Some(first) = counted.causes.iter().min_by_key(|cause| cause.until.is_some()) {
             changes.start = first.since;
             changes.end = first.until.unwrap_or(end);
@@ -204,7 +219,7 @@ impl Question {
         changes.add_counted(counted.causes);
         changes.pending = counted.pending;
         if changes.causes.is_empty() {
-            Box::pin(add_absences(store, absences, &mut changes)).await;
+            Box::pin(self.add_absences(store, absences, watch, &mut changes)).await;
             changes.start = changes.causes.first().map_or(changes.start, |cause| cause.since);
         }
         // `finish` replaces this verdict if there is a cause.
@@ -214,7 +229,7 @@ impl Question {
                 message: "nothing changed that has an unusual or lasting impact".to_owned(),
             };
         }
-        Ok(changes)
+        Ok((changes, Some(history)))
     }
 
     /// Whether counts see all that is asked for. They know services, but no other attributes, and have thresholds of their own.
@@ -300,11 +315,10 @@ impl Question {
     async fn by_counts<S: Store>(
         &self,
         store: &S,
-        history: History,
+        history: &Arc<History>,
         watch: Watch,
         purpose: Purpose,
     ) -> Result<Findings, S::Error> {
-        let history = &watch.with_disturbances(history);
         let search = self.search.as_deref();
         if !self.is_by_service() {
             let shared = Arc::clone(history);
@@ -345,10 +359,10 @@ impl Question {
     async fn add_unsampled<S: Store>(
         &self,
         store: &S,
-        history: History,
+        history: &Arc<History>,
+        watch: &Watch,
         changes: &mut Changes,
     ) -> Result<(), S::Error> {
-        let history = &Arc::new(history);
         let search = self.search.as_deref();
         let shared = Arc::clone(history);
         let mut anomalies = store.compute(move || detect(&shared)).await?;
@@ -356,22 +370,24 @@ impl Question {
             let is_explained = changes
                 .causes
                 .iter()
+                .filter(|cause| one.harm != Harm::Failure || cause.has_errors)
                 .any(|cause| cause.path.contains(&one.scope.service) && cause.may_be_in(&one.scope.environment));
             let begins_in_window = one.since + TOGETHER >= changes.start && one.seen > changes.start;
+            let is_late = one.harm == Harm::Absence && watch.has_late_spans(&one.scope.service, history.end);
             !is_explained
+                && !is_late
                 && begins_in_window
                 && may_concern::<S>(search, one, history)
                 && history.knows_time_before(one.since)
         });
         let is_young = |one: &&Anomaly| !one.is_serious && one.is_present(history.end) && one.harm != Harm::Absence;
         let young = anomalies.iter().filter(is_young).cloned().collect();
-        changes.pending = pending_changes(store, history, young).await;
+        let mut pending = pending_changes(store, history, young).await;
         if let Some(search) = search {
             let asked = Vec::from_iter(history.services.iter().filter(|service| matches::<S>(search, service)));
-            changes
-                .pending
-                .retain(|change| asked.iter().any(|service| change.concerns(service)));
+            pending.retain(|change| asked.iter().any(|service| change.concerns(service)));
         }
+        changes.pending.splice(..0, pending);
         let mut found = Diagnoser {
             store,
             history,
@@ -386,6 +402,29 @@ impl Question {
         changes.causes.append(&mut found.causes);
         changes.causes.truncate(CAUSES_MAX);
         Ok(())
+    }
+
+    /// Adds drops in traffic as causes, as notes if they are seasonal, or as pending while their spans may only be late.
+    async fn add_absences<S: Store>(&self, store: &S, absences: Vec<Absence>, watch: &Watch, changes: &mut Changes) {
+        let now = self.now_unix_nanos / SECOND;
+        for absence in absences.into_iter().take(CLUES_MAX) {
+            let Cause { service, since, .. } = &absence.cause;
+            let days = EarlierDays::read(store, absence.first_hour(), &[], false).await;
+            if days.is_seasonal_drop(&|key| absence.has(key), absence.first_hour(), absence.cause.old) {
+                changes.notes.push(absence.cause.into_note(SEASONAL));
+            } else if absence.may_be_late() && (now < since + SILENT || watch.has_late_spans(service, now)) {
+                let seconds = now.saturating_sub(*since);
+                let message =
+                    format!("the spans of {service} of the last {seconds} seconds are missing, and may only be late");
+                changes.pending.push(Cause {
+                    summary: message.clone(),
+                    message,
+                    ..absence.cause
+                });
+            } else {
+                changes.add_absence(absence);
+            }
+        }
     }
 }
 
@@ -413,7 +452,7 @@ pub(crate) fn may_concern<S: Store>(search: Option<&SearchPlan>, anomaly: &Anoma
 }
 
 /// Whether a search on the attributes of services selects this one.
-fn matches<S: Store>(search: &SearchPlan, service: &Service) -> bool {
+pub(crate) fn matches<S: Store>(search: &SearchPlan, service: &Service) -> bool {
     service.as_span().is_ok_and(|span| {
         let chunk = S::chunk_of(&span);
         let budget = Budget::default();
@@ -434,15 +473,4 @@ async fn is_large_without_baseline<S: Store>(store: &S, scans: &[Scan]) -> Resul
             .requests
             .rows
             .is_empty())
-}
-
-/// Adds drops in traffic as causes, or as notes if they are seasonal.
-async fn add_absences<S: Store>(store: &S, absences: Vec<Absence>, changes: &mut Changes) {
-    for absence in absences.into_iter().take(CLUES_MAX) {
-        let days = EarlierDays::read(store, absence.first_hour(), &[], false).await;
-        match days.is_seasonal_drop(&|key| absence.has(key), absence.first_hour(), absence.cause.old) {
-            true => changes.notes.push(absence.cause.into_note(", as at earlier times")),
-            false => changes.add_absence(absence),
-        }
-    }
 }

@@ -12,9 +12,11 @@
 //! ```
 //! Time and errors count only where they arise: in a service's own spans, or on the link between a call and its callee.
 //! So a slow service does not make its callers suspects. [`causes`] decides which end of a link is at fault and ranks,
-//! [`onset`] dates a cause, [`inquiry`] runs the steps, and docs/query/changes.md states the rules.
+//! [`onset`] dates a cause, [`inquiry`] runs the steps, and [`all_clear`] checks a quiet answer against the
+//! counts of all requests. docs/query/changes.md and docs/development/design/verdicts.md state the rules.
 
 mod absence;
+mod all_clear;
 mod anomaly;
 mod answer;
 mod attribution;
@@ -25,12 +27,14 @@ mod diagnosis;
 mod disturbance;
 mod drops;
 mod environments;
+mod examples;
 mod fallout;
 mod grouping;
 mod history;
 mod impact;
 mod incident;
 mod inquiry;
+mod missing_spans;
 mod onset;
 mod peers;
 mod pending;
@@ -57,7 +61,8 @@ pub use self::answer::{Cause, Changes, Note, NoteKind, Symptom};
 use self::causes::Totals;
 pub use self::chart::Chart;
 pub use self::impact::{AffectedService, Impact, RequestCount};
-pub use self::incident::{Incident, PresentImpact};
+pub use self::incident::{Ending, Incident, PresentImpact};
+pub use self::missing_spans::SilentService;
 pub use self::rollouts::Rollout;
 pub use self::watch::{Removal, Run, Watch};
 use comparison::answer::{Kind, Outcome, Sides, Verdict, rounded};
@@ -98,6 +103,8 @@ pub struct Question {
     pub end_unix_nanos: u64,
     /// If set, the baseline is this many nanoseconds before the window, instead of just before it.
     pub ago: Option<u64>,
+    /// The spans of the minutes before this time may still be on their way.
+    pub now_unix_nanos: u64,
 }
 
 /// The times in which the traces of both sides start.
@@ -169,7 +176,7 @@ impl Question {
     fn explain(&self, observed: &Observed, thresholds: &Thresholds, level: f64, steps: usize) -> Changes {
         match self.windows() {
             Some(windows) => {
-                let mut changes = compare(observed, windows, thresholds, level, false);
+                let mut changes = compare(observed, windows, thresholds, level, None);
                 changes
                     .causes
                     .iter_mut()
@@ -244,7 +251,7 @@ fn measure_own_time(observed: &Observed, windows: Windows, thresholds: &Threshol
         old: windows.old,
         new: between(since, until),
     };
-    let mut found = compare(observed, narrowed, thresholds, level, false).causes.into_iter();
+    let mut found = compare(observed, narrowed, thresholds, level, None).causes.into_iter();
     let is_same = |other: &Cause| {
         other.service == cause.service && other.environment == cause.environment && other.kind == cause.kind
     };
@@ -279,7 +286,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, level: f64, st
     let level_of_each = level / tried.len() as f64;
     let answers = tried
         .into_iter()
-        .map(|windows| compare(observed, windows, thresholds, level_of_each, false));
+        .map(|windows| compare(observed, windows, thresholds, level_of_each, None));
     let (mut changed, quiet): (Vec<_>, Vec<_>) = answers.partition(|answer| !answer.causes.is_empty());
     // Several windows see one change, and the earliest has the cleanest baseline.
     let mut notes: Vec<Note> = Vec::new();
@@ -306,7 +313,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, level: f64, st
         // The latest window with enough traces stands for the hour.
         let same = quiet.into_iter().rfind(|answer| answer.result.verdict == Verdict::Same);
         let Some(mut same) = same else {
-            return compare(observed, after(at(1, 2), end), thresholds, level_of_each, false);
+            return compare(observed, after(at(1, 2), end), thresholds, level_of_each, None);
         };
         QUIET_HOUR.clone_into(&mut same.result.message);
         return Changes {
@@ -322,7 +329,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, level: f64, st
         after(course.since, course.until.unwrap_or(end)),
         thresholds,
         level,
-        false,
+        None,
     );
     let mut answer = if whole.causes.is_empty() { best } else { whole };
     for cause in &mut answer.causes {
@@ -331,7 +338,14 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, level: f64, st
     answer
 }
 
-fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level: f64, has_anomaly: bool) -> Changes {
+/// `counted` is the worst harm that counts have shown, if the sample is to explain an anomaly.
+fn compare(
+    observed: &Observed,
+    windows: Windows,
+    thresholds: &Thresholds,
+    level: f64,
+    counted: Option<Harm>,
+) -> Changes {
     if !observed.is_wanted() {
         return Changes::default();
     }
@@ -343,7 +357,7 @@ fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level
     let totals = Totals::of(requests, windows);
     let subject = Subject::Window {
         slice_nanos: (totals.nanos / 4).clamp(1, SLICE),
-        has_anomaly,
+        has_anomaly: counted.is_some(),
     };
     let (old_min, new_min) = subject.requests_min();
     let (mut tables, left_out) = tables(requests, OPERATIONS_MAX, period);
@@ -362,7 +376,7 @@ fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level
         tables.iter().chain(&parts).take_while(|_| observed.is_wanted()),
         &rules,
     ));
-    let suspects = causes::suspects(observed, &parts, &effects, &totals);
+    let suspects = causes::suspects(observed, &parts, &effects, &totals, counted);
     let causes = report::causes(observed, &suspects, &effects, windows, &rules);
     let notes = report::notes(observed, &suspects, &effects, windows, &rules);
 

@@ -47,7 +47,7 @@ fn may_be_passed_on(anomaly: &Anomaly) -> bool {
 }
 
 /// The edges of the service graph, by the minutes of `history`.
-async fn read_calls<S: Store>(store: &S, history: &History) -> Result<Table, S::Error> {
+pub(crate) async fn read_calls<S: Store>(store: &S, history: &History) -> Result<Table, S::Error> {
     let of_calls = Plan {
         breakdowns: vec![Breakdown::Calls],
         ..plan(history.start / 60, 1, history.minutes())

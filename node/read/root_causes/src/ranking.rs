@@ -8,7 +8,7 @@ use crate::absence::Absence;
 use crate::answer::{Cause, Changes, Note, NoteKind};
 use crate::causes::CAUSES_MAX;
 use crate::{NO_BASELINE, Windows};
-use comparison::answer::{Outcome, Verdict, rounded};
+use comparison::answer::{Kind, Outcome, Verdict, rounded};
 use comparison::scan::Sample;
 use comparison::{MINUTE, SECOND};
 
@@ -39,10 +39,14 @@ impl Changes {
 
     /// Puts the causes of anomalies before those of the survey.
     pub(crate) fn add_counted(&mut self, mut causes: Vec<Cause>) {
-        // Of a service's causes, the latest describes its present state.
+        // Of a service's causes, the latest describes its present state. But lasting errors are always named.
         causes.sort_by_key(|cause| (cause.until.is_some(), std::cmp::Reverse(cause.since)));
         let mut seen = BTreeSet::new();
-        causes.retain(|cause| seen.insert([&cause.service, &cause.environment, &cause.namespace].map(String::clone)));
+        causes.retain(|cause| {
+            let service = [&cause.service, &cause.environment, &cause.namespace].map(String::clone);
+            let is_first = seen.insert((service.clone(), false));
+            (cause.kind == Kind::Errors && cause.until.is_none() && seen.insert((service, true))) || is_first
+        });
         // Each round has a sample of its own, so only counts compare its causes with those of another.
         for cause in &mut causes {
             cause.impact =
@@ -141,7 +145,10 @@ impl Cause {
     pub(crate) fn is_among(&self, others: &[Self]) -> bool {
         let is_same = |other: &Self| other.service == self.service || !other.witnesses.is_disjoint(&self.witnesses);
         others.iter().any(|other| {
-            is_same(other) && self.may_share_environment(other) && (other.until.is_none() || self.until.is_some())
+            is_same(other)
+                && self.may_share_environment(other)
+                && (other.until.is_none() || self.until.is_some())
+                && !other.would_hide(self)
         })
     }
 

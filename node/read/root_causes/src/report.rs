@@ -4,13 +4,14 @@ use crate::fallout::{hits, silent_pods};
 use crate::{Observed, Windows};
 use std::collections::BTreeMap;
 
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashSet;
 
 use crate::answer::{Cause, Note, NoteKind, Symptom};
 use crate::causes::{Suspect, is_saving};
+use crate::examples::examples;
 use crate::onset::Timeline;
 use crate::wording::Wording;
-use comparison::answer::{Sides, rounded};
+use comparison::answer::rounded;
 use comparison::conditions::{all_of, operation_is, service_is};
 use comparison::details::Clue;
 use comparison::differences::Rules;
@@ -279,46 +280,6 @@ fn slow_requests(effect: &Effect<'_>) -> Option<String> {
         operation_is(&table.operation.name),
         (millis > usual).then(|| format!("duration >= {millis}ms")),
     ]))
-}
-
-/// The typical affected trace, and a typical earlier one of the same endpoint.
-fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) -> Sides<String> {
-    let Some(mut affected) = hits(effect).find(|row| row.trace.to_string() == typical.new) else {
-        return typical;
-    };
-    let roots: HashMap<_, _> = requests.traces().map(|trace| (trace[0].trace, &trace[0])).collect();
-    let has_failed = |row: &Request| requests.value_of(roots[&row.trace], Measure::Failed).is_some();
-    let by_duration = |row: &&Request| {
-        (
-            requests
-                .value_of(roots[&row.trace], Measure::Duration)
-                .map(f32::to_bits),
-            row.trace,
-        )
-    };
-    // A request that failed for another reason differs from a usual one in more than the change.
-    let mut succeeded: Vec<_> = hits(effect).filter(|row| !has_failed(row)).collect();
-    if has_failed(affected) && 2.0 * Request::total_weight(succeeded.iter().copied()) > effect.hit_weight() {
-        succeeded.sort_by_cached_key(by_duration);
-        affected = succeeded[succeeded.len() / 2];
-    }
-    let endpoint = |row: &Request| {
-        let mut routes = requests.facts_of(roots[&row.trace], Measure::Route);
-        (
-            roots[&row.trace].operation,
-            routes.find(|(fact, _)| fact.name().is_empty()).map(|(fact, _)| fact),
-        )
-    };
-    let (table, wanted) = (effect.difference.table, endpoint(affected));
-    let is_usual = |row: &&Request| endpoint(row) == wanted && !has_failed(row);
-    let mut usual = Vec::from_iter(table.old_rows().map(|at| table.requests[at]).filter(is_usual));
-    usual.sort_by_cached_key(by_duration);
-    Sides {
-        old: usual
-            .get(usual.len() / 2)
-            .map_or(typical.old, |row| row.trace.to_string()),
-        new: affected.trace.to_string(),
-    }
 }
 
 fn symptom(effect: &Effect<'_>, rules: &Rules<'_>) -> Symptom {

@@ -1,6 +1,7 @@
 //! Seasonality: whether an anomaly also occurred in earlier hours, on the last two days or last week.
 //!
-//! An earlier occurrence counts only if it was about as long and as severe. All times are unix seconds.
+//! An earlier occurrence counts only if it was about as long and as severe. An outage is seasonal only on a schedule, because one
+//! that keeps returning at other times is a crash loop. All times are unix seconds.
 
 use std::ops::Range;
 
@@ -10,6 +11,9 @@ use crate::anomaly::{Anomaly, Harm};
 use crate::history::{Cell, History, KNOWN_MINUTES};
 use crate::traffic::STEADY;
 use comparison::store::Store;
+
+/// The end of a message about a seasonal change.
+pub(crate) const SEASONAL: &str = ", as at earlier times (seasonal)";
 
 const HOUR: u64 = 3_600;
 const DAY: u64 = 24 * HOUR;
@@ -28,9 +32,12 @@ const LONG_OUTAGE: u64 = 200;
 /// A shorter drop in traffic on a single day was an outage.
 const LULL_MINUTES: usize = 25;
 
+/// The hours around a daily job have no more outages than this.
+const DAILY_MAX: usize = 2;
+
 /// The score of an earlier occurrence at the same time of its hour or day.
 const PERIODIC_SCORE: usize = 2;
-/// The score of one at any other time of the last hours.
+/// The score of one at any other time of the last hours, unless it is an outage.
 const IRREGULAR_SCORE: usize = 1;
 /// The total from which an anomaly is seasonal.
 const SEASONAL_SCORE: usize = 2;
@@ -83,36 +90,30 @@ impl<'a> Spike<'a> {
             .collect()
     }
 
-    fn score_of_today(&self, today: &History) -> usize {
-        let since = self.anomaly.since;
+    /// `days` has the occurrences around this time of day, by their age.
+    fn score(&self, today: &History, days: &[(Vec<Range<u64>>, u64)]) -> usize {
+        let (since, is_outage) = (self.anomaly.since, self.is_outage());
+        let all = self.occurrences(today);
         // An occurrence in the last minutes is the same fault, flapping.
-        let separate = self
-            .occurrences(today)
-            .into_iter()
-            .filter(|then| then.end + SHIFT <= since);
-        let is_hourly = |then: &Range<u64>| (since - then.start + HOURLY_SHIFT) % HOUR <= 2 * HOURLY_SHIFT;
-        let scope = &self.anomaly.scope;
-        let incidents = today.disturbed(&scope.environment, Some(&scope.service));
-        let was_incident = |then: &Range<u64>| {
-            incidents
-                .iter()
-                .any(|time| time.start < then.end && then.start < time.end)
+        let separate = all.iter().filter(|then| then.end + SHIFT <= since);
+        let is_hourly = |then: &&Range<u64>| (since - then.start + HOURLY_SHIFT) % HOUR <= 2 * HOURLY_SHIFT;
+        let (hours, irregular): (Vec<_>, Vec<_>) = separate.partition(is_hourly);
+        let shift = if is_outage { SHIFT } else { JOB_SHIFT };
+        let days = days.iter().filter(|(occurrences, age)| {
+            let mut around = occurrences.iter();
+            around.any(|then| then.start + age <= since + shift && since <= then.end + age + shift)
+        });
+        if !is_outage {
+            return (hours.len() + days.count()) * PERIODIC_SCORE + irregular.len() * IRREGULAR_SCORE;
+        }
+        let starts = Vec::from_iter(all.iter().map(|then| then.start).chain([since]));
+        // Two outages may lie an hour apart by chance.
+        let periodic = match hours.len() + days.clone().count() {
+            both @ 2.. if !hours.is_empty() && repeat_hourly(&starts, today) => both,
+            _ if starts.len() > DAILY_MAX => 0,
+            _ => days.filter(|(occurrences, _)| occurrences.len() <= DAILY_MAX).count(),
         };
-        let score = |then: Range<u64>| match is_hourly(&then) {
-            true => PERIODIC_SCORE,
-            // Two faults do not make a third one usual.
-            false if self.is_outage() && was_incident(&then) => 0,
-            false => IRREGULAR_SCORE,
-        };
-        separate.map(score).sum()
-    }
-
-    fn occurred_on(&self, day: &History, age: u64) -> bool {
-        let since = self.anomaly.since;
-        let shift = if self.is_outage() { SHIFT } else { JOB_SHIFT };
-        self.occurrences(day)
-            .iter()
-            .any(|then| then.start + age <= since + shift && since <= then.end + age + shift)
+        periodic * PERIODIC_SCORE
     }
 
     fn required_score(&self) -> usize {
@@ -123,6 +124,19 @@ impl<'a> Spike<'a> {
             SEASONAL_SCORE
         }
     }
+}
+
+/// Whether each of these ascending times has another one an hour before it and after it, as far as the history tells.
+fn repeat_hourly(starts: &[u64], today: &History) -> bool {
+    let is_missing = |time: u64| {
+        let known = today.start + HOURLY_SHIFT..starts[starts.len() - 1];
+        known.contains(&time)
+            && today.is_active[today.minute_of(time - HOURLY_SHIFT)]
+            && starts.iter().all(|start| start.abs_diff(time) > HOURLY_SHIFT)
+    };
+    !starts
+        .iter()
+        .any(|start| is_missing(start.saturating_sub(HOUR)) || is_missing(start + HOUR))
 }
 
 /// The traffic of an earlier day at the time of today's drop.
@@ -160,12 +174,9 @@ impl EarlierDays {
             );
         }
         let spike = Spike::of(anomaly, today);
-        let days = self
-            .0
-            .iter()
-            .zip(AGES)
-            .filter(|(day, age)| day.as_ref().is_some_and(|day| spike.occurred_on(day, *age)));
-        spike.score_of_today(today) + days.count() * PERIODIC_SCORE >= spike.required_score()
+        let days = self.0.iter().zip(AGES);
+        let days = Vec::from_iter(days.filter_map(|(day, age)| Some((spike.occurrences(day.as_ref()?), age))));
+        spike.score(today, &days) >= spike.required_score()
     }
 
     /// Whether it is usual that these operations, which had `rate` requests a second, have hardly any at this time.

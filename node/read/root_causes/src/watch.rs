@@ -9,27 +9,34 @@
 //!
 //! Invariant: detection does not wait for explanation. If traces cannot be read, an incident opens with what the counts show, and
 //! gives way to the causes once they are found.
+//!
+//! Invariant: no incident closes while one of its services fails more often than before it, unless another open incident names
+//! those failures ([`crate::all_clear`]).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use query::SearchPlan;
 use serde::{Deserialize, Serialize};
 
+use crate::all_clear::Baseline;
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Cause, Findings, Note, NoteKind};
 use crate::attribution::BRIEF;
 use crate::detection::{ANOMALIES_MAX, BASELINE_MIN, detect};
 use crate::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
 use crate::disturbance::Disturbance;
-use crate::history::{History, RECENT};
+use crate::history::{History, RECENT, Scope};
 use crate::incident::Incident;
 use crate::inquiry::may_concern;
+use crate::missing_spans::{self, SilentService};
 use crate::pending::pending_changes;
 use crate::ranking::NOTES_MAX;
 use crate::repeats::HitTraces;
 use crate::sampling::SCANNED_SPANS;
-use crate::{SEARCHED, seconds_between};
+use crate::{BASELINE, SEARCHED, seconds_between};
 use comparison::SECOND;
+use comparison::answer::Kind;
 use comparison::store::Store;
 
 /// The onset of a silence has to stay in place for this long. It moves on if spans are only always late.
@@ -46,6 +53,7 @@ const SMALL_CELLS: usize = 5_000;
 const SMALL_SPANS_PER_MINUTE: u64 = 6_000;
 /// A watch that was not advanced for this long says nothing about the present.
 const STALE: u64 = 600;
+/// Incidents of errors count apart from the others, so that many slow services hide no outage.
 const INCIDENTS_MAX: usize = 10;
 const DISTURBANCES_MAX: usize = 100;
 
@@ -63,6 +71,11 @@ pub struct Watch {
     /// The changes that may open an incident. They are found anew in each run.
     pending: Vec<Incident>,
     disturbances: Vec<Disturbance>,
+    /// Of the services of open incidents, from the time before the first of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) baselines: Vec<Baseline>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    silent_services: Vec<SilentService>,
 }
 
 /// The result of a run of detection.
@@ -102,6 +115,26 @@ impl Watch {
         &self.pending
     }
 
+    /// The services whose spans have stopped unexpectedly.
+    pub fn silent_services(&self) -> impl Iterator<Item = &SilentService> {
+        self.silent_services.iter().filter(|one| one.is_unexpected)
+    }
+
+    /// The part that a view of whole services may use. An answer reads only the baselines of the services that it sees.
+    #[must_use]
+    pub fn for_view(self) -> Self {
+        Self {
+            baselines: self.baselines,
+            ..Self::default()
+        }
+    }
+
+    /// Whether the latest spans of a service keep arriving, although none is recent.
+    pub(crate) fn has_late_spans(&self, service: &str, now: u64) -> bool {
+        let is_late = |first: &Anomaly| first.is_late && first.scope.service == service && now < first.seen + CONFIRMED;
+        self.is_current(now) && self.silences.iter().any(is_late)
+    }
+
     /// The state at this time. `store` has the recent counts, and `traces` is read for everything else: it may fail, or run out of time.
     ///
     /// Errors: those of `store`.
@@ -135,6 +168,8 @@ impl Watch {
             change.measure(traces, &history).await;
         }
         watch.note_disturbances(now);
+        watch.note_baselines(&history);
+        Box::pin(missing_spans::update(&mut watch.silent_services, traces, &history)).await;
         let is_quiet = [&watch.incidents, &watch.pending]
             .iter()
             .all(|incidents| incidents.is_empty())
@@ -153,6 +188,43 @@ impl Watch {
         Arc::new(history)
     }
 
+    fn note_baselines(&mut self, history: &History) {
+        let mut former = std::mem::take(&mut self.baselines);
+        let mut open = Vec::from_iter(self.incidents.iter().filter(|incident| incident.is_open));
+        open.sort_by_key(|incident| incident.cause.since);
+        let mut noted = BTreeSet::new();
+        for incident in open {
+            // The minute before the onset may hold its first seconds.
+            let end = incident.cause.since.saturating_sub(60);
+            let time = end.saturating_sub(BASELINE / SECOND)..end;
+            for scope in incident
+                .services()
+                .into_iter()
+                .filter(|scope| noted.insert(scope.clone()))
+            {
+                let known = former.extract_if(.., |known| known.scope == scope).next();
+                let counted = || Baseline::of(history, &scope, &history.service_line(&scope), time.clone());
+                self.baselines.extend(known.or_else(counted));
+            }
+        }
+    }
+
+    /// Follows the open incidents, and closes those that are over. A closed one stays for one run at least, so that its record
+    /// learns why it has ended.
+    fn follow_incidents(&mut self, history: &History) {
+        self.incidents
+            .retain(|incident| incident.is_open || incident.may_relapse(history.end));
+        let mut open = Vec::from_iter(self.incidents.iter_mut().filter(|incident| incident.is_open));
+        open.iter_mut().for_each(|incident| incident.follow(history));
+        let named = BTreeSet::from_iter(open.iter().flat_map(|incident| incident.failing_services(history)));
+        let fails_since = |scope: &Scope, time: u64| {
+            let mut own = self.baselines.iter().filter(|baseline| baseline.scope == *scope);
+            !named.contains(scope) && own.any(|baseline| baseline.is_still_exceeded(history, time))
+        };
+        open.into_iter()
+            .for_each(|incident| incident.close_if_over(history, fails_since));
+    }
+
     fn note_disturbances(&mut self, now: u64) {
         for new in self.incidents.iter().filter_map(Incident::disturbance) {
             let is_earlier_form = |known: &Disturbance| {
@@ -169,7 +241,9 @@ impl Watch {
 
     /// Whether it has findings, and was last advanced before this time.
     pub fn is_older_than(&self, time: u64) -> bool {
-        (1..time).contains(&self.advanced)
+        // Silent services do not set `advanced`, because that would cost a write in each run after any job has ended.
+        let has_older_silence = self.advanced == 0 && self.silent_services.iter().any(|one| one.since < time);
+        (1..time).contains(&self.advanced) || has_older_silence
     }
 
     /// The open incidents, and those that may still open again.
@@ -210,6 +284,7 @@ impl Watch {
         watch.incidents.retain(|incident| incident.cause.since <= time);
         watch.pending.retain(|change| change.cause.since <= time);
         watch.notes.retain(|note| note.since <= time);
+        watch.baselines = Vec::from_iter(self.baselines.iter().filter(|one| one.end <= time).cloned());
         watch
     }
 
@@ -223,7 +298,7 @@ impl Watch {
     ) -> Result<Self, S::Error> {
         let (shared, now) = (Arc::clone(history), history.end);
         let detecting = store.compute(move || {
-            self.incidents.retain_mut(|incident| incident.follow(&shared));
+            self.follow_incidents(&shared);
             // Traces of a large store take seconds to read, so an answer leaves that to the next run of detection.
             if purpose == Purpose::AnswerOfLargeStore && self.is_current(now) {
                 return (self, None);
@@ -340,8 +415,9 @@ impl Watch {
 
     /// The nearest anomalies of the open incidents and all new ones, for an answer about some of the traces.
     pub(crate) fn all_anomalies(mut self, history: &History, purpose: Purpose) -> Vec<Anomaly> {
+        self.follow_incidents(history);
         self.incidents
-            .retain_mut(|incident| incident.follow(history) && incident.is_open && !incident.is_unexplained);
+            .retain(|incident| incident.is_open && !incident.is_unexplained);
         let mut all = self.new_anomalies(history, purpose);
         let nearest = self.incidents.iter().flat_map(Incident::nearest);
         all.extend(nearest.filter(|one| one.since < one.seen).cloned());
@@ -395,7 +471,7 @@ impl Watch {
         }
         for anomaly in detect(history) {
             let past = closed.iter().flat_map(|incident| &incident.anomalies);
-            let mut past = past.filter(|one| one.includes(&anomaly));
+            let mut past = past.filter(|one| one.includes(&anomaly) && (one.is_over || one.harm != Harm::Absence));
             // Harm that is found anew after its end is averaged with the healthy time since, and so seems to last.
             let is_wanted = match anomaly.lasts(now) {
                 true => past.all(|one| one.seen <= anomaly.since),
@@ -423,11 +499,11 @@ impl Watch {
         let silences = std::mem::take(&mut self.silences);
         for new in &mut found {
             if new.harm == Harm::Absence {
-                let first = silences
-                    .iter()
-                    .find(|first| is_same_silence(first, new))
-                    .unwrap_or(new)
-                    .clone();
+                let known = silences.iter().find(|first| is_same_silence(first, new));
+                let first = known.cloned().unwrap_or_else(|| Anomaly {
+                    is_late: silences.iter().any(|earlier| earlier.includes(new)),
+                    ..new.clone()
+                });
                 new.is_serious &= !is_current || first.seen + CONFIRMED <= now;
                 self.silences.push(first);
             }
@@ -457,7 +533,9 @@ impl Watch {
     }
 
     fn add(&mut self, new: Incident, sampled: &[HitTraces]) {
-        let has_room = self.incidents.iter().filter(|incident| incident.is_open).count() < INCIDENTS_MAX;
+        let is_errors = |incident: &Incident| incident.cause.kind == Kind::Errors;
+        let open = self.incidents.iter().filter(|incident| incident.is_open);
+        let has_room = open.filter(|incident| is_errors(incident) == is_errors(&new)).count() < INCIDENTS_MAX;
         let same = self
             .incidents
             .iter_mut()
@@ -467,6 +545,7 @@ impl Watch {
             Some(known) if has_room => {
                 (known.is_open, known.has_relapsed, known.seen, known.anomalies) =
                     (true, true, new.seen, new.anomalies);
+                known.ending = None;
             }
             None if has_room => self.incidents.push(new),
             _ => self.dismissed.extend(new.anomalies),

@@ -24,6 +24,14 @@ export function impactText({ requests, affected, harm, isEstimate }) {
   return `${share}: ${isEstimate && harm ? 'about ' : ''}${count(affected)} of ${counted(requests, harm ? 'request' : 'sampled request')}`;
 }
 
+/** Why an incident has ended without a recovery. */
+const ENDINGS = {
+  newBaseline: 'The change has lasted for a day, and now counts as the new baseline.',
+  noRequests: 'The affected operations have sent no spans for a while, so their state is unknown.',
+  superseded: 'Its traces have been read, and any cause in them has an incident of its own.',
+  expired: 'Its spans have been deleted, so its state is unknown.',
+};
+
 /** Whether requests are still being affected, as far as is known. @param {Incident} incident */
 const lasts = ({ state, isRecovering }) => state !== 'resolved' && !isRecovering;
 
@@ -35,7 +43,8 @@ export const surroundings = (incident) =>
   incident.end ? { start: incident.start - LEAD_SECONDS, end: Math.min(now(), incident.end + LEAD_SECONDS) } : { start: incident.start, end: null };
 
 /** @param {Incident} incident */
-function stateOf({ id, state, isRecovering }) {
+function stateOf({ id, state, isRecovering, ending }) {
+  if (ending) return 'Closed';
   if (!id && state !== 'pending') return state === 'open' ? 'Found in traces' : 'Ended';
   return isRecovering ? 'Open, recovering' : capitalised(state);
 }
@@ -48,7 +57,7 @@ function timeOf(incident) {
 }
 
 /** @param {Incident} incident @returns {[label: string, value: Child][]} */
-function factsOf({ cause, exception, services = [], state }) {
+function factsOf({ cause, exception, services = [], state, ending }) {
   const { summary, errorMessage, statement, release, confinedTo, inputs, path, environment } = cause;
   const thrown = exception && [exception.type, exception.message.split('\n')[0]].filter(Boolean).join(': ');
   const names = services.slice(0, SERVICES_MAX).map(({ service }) => service);
@@ -66,6 +75,7 @@ function factsOf({ cause, exception, services = [], state }) {
     ['Path', path.length > 1 && path.join(' → ')],
     ['Affects', names.join(', ') + (more > 0 ? ` and ${more} more` : '')],
     ['Environment', environment],
+    ['Closed', ending && ENDINGS[ending]],
     ['Next', state === 'pending' && 'If it lasts, an incident opens. Nobody has been notified.'],
   ];
 }

@@ -51,6 +51,7 @@ import { edges, fixedWindow, LEAD_SECONDS, read } from './url_state.js';
  * @property {string} [id] Only a record has one
  * @property {'pending' | 'open' | 'resolved'} state
  * @property {boolean} [isRecovering]
+ * @property {'newBaseline' | 'noRequests' | 'superseded' | 'expired'} [ending] Absent after a recovery
  * @property {number} start
  * @property {number | null} end
  * @property {Cause} cause

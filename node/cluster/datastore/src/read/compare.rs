@@ -283,12 +283,12 @@ impl Comparison<'_> {
             require_complete(stats)?;
             inventory.merge(&pods);
         }
-        let plan = question.plan(&inventory).map_err(Stop::Inconclusive)?;
-        if self.is_thinned(&plan.scans) {
+        let plans = question.plan(&inventory);
+        if self.is_thinned(&Vec::from_iter(plans.scans().cloned())) {
             let message = "only kept traces are left of this time; choose ago and since shorter than thin_after";
             return Err(ApiError::new(Kind::Rejected, message).into());
         }
-        plan.answer(self, thresholds, self.requests_max).await
+        Box::pin(plans.answer(self, thresholds, self.requests_max)).await
     }
 
     /// Thinning keeps traces by rule, such as all errors, so the kept traces are not a representative sample.

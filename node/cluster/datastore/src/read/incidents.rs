@@ -114,18 +114,27 @@ impl Reader {
         notices.set_of(NOTICE, part, notice);
     }
 
-    /// The incidents that an answer without a start has to name. They tell of the whole tenant, so a view gets none.
+    /// The incidents that an answer has to know. They tell of whole services, so only a view of such gets their baselines.
     pub(super) async fn watch_for(&self, query: &ChangesQuery) -> Watch {
-        let ([tenant], None, None) = (&*query.tenants, &query.view, query.compared.start_unix_nanos) else {
+        let [tenant] = &*query.tenants else {
             return Watch::default();
         };
+        let rules = self.node_context.classification_rules().of(tenant);
+        if query
+            .view
+            .as_ref()
+            .is_some_and(|view| !view.is_of_whole_services(&rules))
+        {
+            return Watch::default();
+        }
         let policy = self.policy(tenant);
         let loaded = timeout(
             LOAD_TIMEOUT,
             self.incidents.files.watch(tenant, &policy, self.incidents.now()),
         )
         .await;
-        loaded.ok().and_then(Result::ok).unwrap_or_default()
+        let watch = loaded.ok().and_then(Result::ok).unwrap_or_default();
+        if query.view.is_some() { watch.for_view() } else { watch }
     }
 
     pub(super) async fn list_incidents(&self, query: IncidentsQuery) -> Result<Listing, ApiError> {
@@ -298,6 +307,7 @@ impl Host for Reader {
         patience: Duration,
     ) -> BoxFuture<'a, anyhow::Result<Detected>> {
         Box::pin(async move {
+            let now_unix_nanos = self.node_context.cluster_clock.unix_nanos();
             let query = ChangesQuery {
                 tenants: Arc::from([tenant.clone()]),
                 view: None,
@@ -306,8 +316,9 @@ impl Host for Reader {
                 compared: Question {
                     search: None,
                     start_unix_nanos: None,
-                    end_unix_nanos: self.node_context.cluster_clock.unix_nanos(),
+                    end_unix_nanos: now_unix_nanos,
                     ago: None,
+                    now_unix_nanos,
                 },
                 thresholds: Default::default(),
                 requests_max: REQUESTS_MAX,

@@ -34,6 +34,10 @@ struct Cluster {
     runs: Mutex<Vec<TenantId>>,
     /// When an error has begun in `pay`, after two days without it.
     error_since: Option<u64>,
+    /// Of an incident that is closed.
+    ending: Option<&'static str>,
+    /// Whether `mail` has stopped sending spans.
+    is_silent: bool,
 }
 
 fn tenant(number: usize) -> TenantId {
@@ -65,16 +69,19 @@ impl Host for Cluster {
     ) -> BoxFuture<'a, anyhow::Result<Detected>> {
         self.runs.lock().push(tenant.clone());
         let message = watch.incidents().first().map_or(SECRET, |known| &known.cause.message);
-        let found = self.is_open.map_or(json!({}), |is_open| {
+        let mut found = self.is_open.map_or(json!({}), |is_open| {
             let affected = |namespace| json!({"service": "web", "namespace": namespace, "isCounted": true});
             let incident = json!({
                 "service": if self.is_pending { "web" } else { "pay" }, "environment": "prod", "message": message,
-                "since": self.onset, "seen": self.onset + 60, "isOpen": is_open,
+                "since": self.onset, "seen": self.onset + 60, "isOpen": is_open, "ending": self.ending,
                 "measured": {"services": Vec::from_iter(self.namespaces.iter().map(affected))},
             });
             let list = if self.is_pending { "pending" } else { "incidents" };
             json!({"advanced": self.now(), list: [incident]})
         });
+        if self.is_silent {
+            found["silentServices"] = json!([{"service": "mail", "since": START, "rate": 2, "isUnexpected": true}]);
+        }
         let run = Run {
             watch: serde_json::from_value(found).unwrap(),
             has_baseline: true,
@@ -157,6 +164,8 @@ impl Cluster {
             namespaces: vec![""],
             runs: Mutex::default(),
             error_since: None,
+            ending: None,
+            is_silent: false,
         }
     }
 
@@ -271,6 +280,74 @@ async fn a_receiver_gets_one_open_and_one_resolved_message_through_failures_and_
         EventKind::NotifiedResolved,
     ];
     assert_eq!(kinds_of(record), expected);
+}
+
+#[tokio::test]
+async fn an_end_without_a_recovery_says_so() {
+    for (receiver_type, field, beginning) in [("webhook", "message", SECRET), ("slack", "text", "Closed: ")] {
+        let webhook = TestReceiver::start(&[]);
+        let mut cluster = Cluster::new(Some(true));
+        let mut notifier =
+            cluster.notifier(json!({"name": "a", "type": receiver_type, "url_file": webhook.url_file()}));
+        let monitor = cluster.monitor();
+        for (is_open, ending) in [(true, None), (false, Some("newBaseline"))] {
+            (cluster.is_open, cluster.ending) = (Some(is_open), ending);
+            cluster.rounds(&monitor, 3).await;
+            notifier.deliver(&monitor, &cluster).await.unwrap();
+        }
+        let bodies = webhook.bodies();
+        let text = bodies[1][field].as_str().unwrap();
+        assert!(
+            text.starts_with(beginning) && text.contains("the new baseline"),
+            "{text}"
+        );
+        assert_eq!(json!(cluster.records().await[0])["ending"], "newBaseline");
+    }
+}
+
+#[tokio::test]
+async fn missing_spans_are_told_only_on_request_and_are_no_incident() {
+    for (topic, expected) in [("missing_spans", &["firing", "resolved"][..]), ("incidents", &[])] {
+        let webhook = TestReceiver::start(&[]);
+        let mut cluster = Cluster::new(None);
+        let receiver = json!({"name": "a", "url_file": webhook.url_file(), "topics": [topic]});
+        for is_silent in [true, true, false, false] {
+            cluster.term += 1;
+            cluster.is_silent = is_silent;
+            let (mut notifier, monitor) = (cluster.notifier(receiver.clone()), cluster.monitor());
+            cluster.rounds(&monitor, 3).await;
+            notifier.deliver(&monitor, &cluster).await.unwrap();
+            assert_eq!(cluster.records().await, []);
+        }
+        let bodies = webhook.bodies();
+        assert_eq!(Vec::from_iter(bodies.iter().map(|body| &body["status"])), expected);
+        let message = "mail has stopped sending spans; it had 2 requests a second";
+        assert!(
+            bodies
+                .iter()
+                .all(|body| body["message"] == message && body["topic"] == topic)
+        );
+    }
+}
+
+#[test]
+fn an_erasure_waits_only_a_day_for_an_open_incident() {
+    for (age, is_quoted) in [(3_600, true), (24 * 3_600, false)] {
+        let incident =
+            json!({"service": "pay", "message": SECRET, "since": START, "seen": START + age, "isOpen": true});
+        let (mut journal, now) = (Journal::default(), START + age);
+        let known_rule = Policy {
+            matched: Vec::new(),
+            ..erasure_of(START)
+        };
+        journal.enforce(&known_rule, now);
+        let watch = serde_json::from_value(json!({"advanced": now, "incidents": [incident]}));
+        journal.record(&tenant(0), watch.unwrap(), now);
+        journal.enforce(&erasure_of(START), now);
+        assert_eq!(journal.watch.open_incidents().len(), 1);
+        assert_eq!(json!(journal).to_string().contains(SECRET), is_quoted);
+        assert_eq!(journal.may_quote_erased_spans(), is_quoted);
+    }
 }
 
 #[tokio::test]

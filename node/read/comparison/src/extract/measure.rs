@@ -1,7 +1,7 @@
 //! Reduces the spans of each request to its calls and times, and adds the facts that the other steps find.
 
 use hashbrown::HashMap;
-use model::weight::ONE;
+use model::weight::{HEAVIEST, ONE};
 use query::Result;
 use query::classification::Classified;
 use query::source::{ColumnRef, Expected};
@@ -94,6 +94,10 @@ impl Extraction<'_> {
             let own_weight = weights.remove(&first).unwrap_or(1.0);
             if grain == Grain::Service {
                 *sums.of(weight) = own_weight;
+            } else if let repeats @ 2.. = self.repeats[at] {
+                *sums.of(weight) = repeats as f32;
+                let heaviest = (HEAVIEST / ONE) as f32;
+                request.sampling_weight = heaviest.min(request.sampling_weight * repeats as f32);
             }
             let times = self.critical_path(spans, durations, grain, &mut path);
             self.find_callees(spans, times, &mut callees);
@@ -123,6 +127,7 @@ impl Extraction<'_> {
         retain_marked(rows, &is_kept);
         retain_marked(&mut self.extents, &is_kept);
         retain_marked(&mut self.parents, &is_kept);
+        retain_marked(&mut self.repeats, &is_kept);
     }
 
     /// As in counts, a request has the weight of its first span.

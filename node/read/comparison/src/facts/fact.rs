@@ -69,7 +69,8 @@ pub enum Fact {
         key: String,
         value: String,
     },
-    /// How many such requests the trace waited for; less than 1 for one beside the critical path.
+    /// How many such requests the trace waited for; less than 1 for one beside the critical path. In a rollout, the
+    /// requests of the trace that the row stands for, if there are several.
     Weight,
     /// Milliseconds that a message waited for its consumer.
     Lag {

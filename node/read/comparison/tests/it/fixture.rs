@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use comparison::answer::Answer;
 use comparison::differences::Thresholds;
-use comparison::pods::Pod;
+use comparison::pods::{Inventory, Pod};
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::store::Store;
 use counts::definitions::{ENVIRONMENT, NAMESPACE};
@@ -19,6 +20,7 @@ use query::source::{Chunk, ColumnRef, TimeRange};
 use query::trace_reader::TraceReader;
 use query::value::Static;
 use query::{SearchPlan, SearchRequest};
+use rollouts::plan::{Plans, Selector};
 use root_causes::{Changes, Question, REQUESTS_MAX, Watch};
 use search::chunk::TableChunk;
 use traffic::template::Batch;
@@ -102,7 +104,7 @@ impl Store for Tables<'_> {
         Ok(all)
     }
 
-    /// A call goes to the host in `server.address`.
+    /// A call goes to the host in `server.address`, and is answered by the service in `callee`.
     async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
         let (mut cells, budget, window) = (Vec::new(), Budget::new(Limits::default()), plan.unix_nanos());
         for chunk in self.tables.iter().map(|table| TableChunk::new(table)) {
@@ -130,6 +132,8 @@ impl Store for Tables<'_> {
             let span = [
                 ColumnRef::TraceState,
                 ColumnRef::Attribute(Scope::Span, "server.address".into()),
+                ColumnRef::Attribute(Scope::Resource, "k8s.pod.name".into()),
+                ColumnRef::Attribute(Scope::Span, "callee".into()),
             ];
             let groups = reader.group(&[&resource[..], &[ColumnRef::Name], &span].concat(), &rows)?;
             let described = Vec::from_iter(groups.values.iter().map(|values| {
@@ -145,10 +149,11 @@ impl Store for Tables<'_> {
                     ..Key::default()
                 };
                 match plan.breakdowns[0] {
-                    Breakdown::Pods => key.detail = text(3).into(),
+                    Breakdown::Pods => (key.name, key.detail) = (text(7).into(), text(3).into()),
                     Breakdown::Calls => (key.peer, key.name) = (counts::Peer::Host, text(6).into()),
                     _ => key.name = text(4).into(),
                 }
+                key.other = (!text(8).is_empty()).then(|| Service::new(&text(0), &text(1), &text(8)));
                 (key, of_trace_state(text(5).as_bytes()).unwrap_or(ONE))
             }));
             let mut sums: BTreeMap<_, Tally> = BTreeMap::new();
@@ -200,6 +205,73 @@ impl Tables<'_> {
     }
 }
 
+/// A store whose samples lack traces that its counts have.
+pub(crate) struct Unsampled<'a> {
+    pub(crate) counts: Tables<'a>,
+    pub(crate) traces: Tables<'a>,
+}
+
+impl Store for Unsampled<'_> {
+    type Error = query::Error;
+
+    fn step(&self, window: TimeRange, spans: u64) -> usize {
+        self.traces.step(window, spans)
+    }
+
+    async fn sample_from(&self, level: u32, scans: &[Scan]) -> query::Result<Sample> {
+        self.traces.sample_from(level, scans).await
+    }
+
+    async fn collect(&self, plan: Arc<MetricsPlan>) -> query::Result<MetricsPartial> {
+        self.traces.collect(plan).await
+    }
+
+    async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
+        self.counts.counts(plan).await
+    }
+
+    fn chunk_of(spans: &SpanTable) -> impl Chunk {
+        TableChunk::new(spans)
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> query::Result<T> {
+        Ok(work())
+    }
+}
+
+/// The plans for the newest pods of `shop`, this many seconds after [`NOW`].
+pub(crate) fn rollout_plans(
+    tables: &[&SpanTable],
+    now: u64,
+    change: impl FnOnce(&mut rollouts::plan::Question),
+) -> Plans {
+    let now_unix_nanos = NOW + now * SECOND;
+    let mut question = rollouts::plan::Question {
+        service: Some("shop".to_owned()),
+        namespace: None,
+        environment: None,
+        old: Selector::Default,
+        new: Selector::Default,
+        window: comparison::between(NOW, now_unix_nanos),
+        ago: None,
+        only_running: false,
+        now_unix_nanos,
+    };
+    change(&mut question);
+    let mut inventory = Inventory::default();
+    for table in tables {
+        let (chunk, budget) = (TableChunk::new(table), Budget::new(Limits::default()));
+        inventory.add_chunk(&chunk, question.window, None, &budget).unwrap();
+    }
+    question.plan(&inventory)
+}
+
+pub(crate) fn verdict(store: &Tables<'_>, now: u64, change: impl FnOnce(&mut rollouts::plan::Question)) -> Answer {
+    let plans = rollout_plans(store.tables, now, change);
+    let answer = plans.answer(store, &Thresholds::default(), REQUESTS_MAX).now_or_never();
+    answer.unwrap().unwrap()
+}
+
 pub(crate) fn changes(question: &Question, table: &SpanTable) -> Changes {
     let (tables, is_large) = (&[table], false);
     Tables { tables, is_large }.changes(question)
@@ -212,6 +284,8 @@ pub(crate) fn question(start: Option<u64>, end: u64) -> Question {
         start_unix_nanos: start.map(|start| NOW + start * SECOND),
         end_unix_nanos: NOW + end * SECOND,
         ago: None,
+        // All spans of the window have arrived.
+        now_unix_nanos: u64::MAX,
     }
 }
 

@@ -35,7 +35,7 @@ fn plan(pods: &str, change: impl Fn(&mut Question)) -> String {
         now_unix_nanos: NOW,
     };
     change(&mut question);
-    match question.plan(&Inventory { pods: pods.collect() }) {
+    match question.plan(&Inventory { pods: pods.collect() }).0.remove(0) {
         Ok(plan) => format!(
             "{} against {} after {}.",
             plan.heading.new, plan.heading.old, plan.checkpoint.minutes

@@ -51,13 +51,17 @@ fn a_request_consists_of_the_spans_of_its_pod() {
 }
 
 #[test]
-fn retries_across_both_versions_count_as_one_request() {
+fn one_request_that_failed_and_one_that_did_not_stand_for_the_others_of_their_trace() {
     let spans = "
         1 0 web    client Get  0 100
         2 1 cart/1 server Get 30  50
-        3 1 cart/2 server Get 10  17
-        4 1 cart/1 server Get 60  90";
-    assert_eq!(facts(spans), ["web>Get Duration()=7 Time(Get)=7 Transit()=93"]);
+        3 1 cart/2 server Get 10  17 !
+        4 1 cart/1 server Get 60  80";
+    let expected = [
+        "web>Get Duration()=20 Time(Get)=20 Transit()=80 Weight()=2",
+        "web>Get Failed()=1 Error(Get)=1 Duration()=7 Time(Get)=7 Transit()=93",
+    ];
+    assert_eq!(facts(spans), expected);
 }
 
 #[test]
@@ -109,6 +113,7 @@ fn only_the_requests_that_stay_in_the_sample_are_measured() {
         start_unix_nanos: Some(NOW),
         end_unix_nanos: NOW + SECOND,
         ago: None,
+        now_unix_nanos: u64::MAX,
     };
     let scan = &question.scans()[0];
     let whole = collect(scan, [&spans], 400);

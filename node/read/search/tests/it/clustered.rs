@@ -119,6 +119,7 @@ async fn sampled(fixture: &Fixture, step: usize, filter: Option<&str>) -> Vec<u1
         start_unix_nanos: Some(NOW),
         end_unix_nanos: NOW + 3 * DAY,
         ago: None,
+        now_unix_nanos: u64::MAX,
     };
     let mut scan = question.scans().remove(0);
     scan.stride = Stride::every(step);

@@ -338,6 +338,7 @@ impl Cluster {
             start_unix_nanos: Some(window.start_unix_nanos),
             end_unix_nanos: window.end_unix_nanos,
             ago: None,
+            now_unix_nanos: u64::MAX,
         };
         for (scan, requests_max) in [
             (question.scans().remove(0), 1_000),

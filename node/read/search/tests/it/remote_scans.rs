@@ -211,6 +211,7 @@ async fn a_stride_bounds_the_row_groups_that_a_comparison_reads() {
         start_unix_nanos: Some(NOW),
         end_unix_nanos: NOW + 300 * SECOND,
         ago: None,
+        now_unix_nanos: u64::MAX,
     };
     let (mut scan, mut found) = (question.scans().remove(0), Vec::new());
     for trace in 1..=48 {

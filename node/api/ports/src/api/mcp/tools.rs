@@ -54,6 +54,11 @@ const COMPARE: &[(&str, bool, &str)] = &[
         false,
         "The baseline, in the same forms as new; all other pods if not given",
     ),
+    (
+        "env",
+        false,
+        "Only this environment; each one that has a rollout if not given",
+    ),
     ("ago", false, "Compare with the same service this long ago, such as 7d"),
     (
         "q",
@@ -126,7 +131,8 @@ const INCIDENTS: &[(&str, bool, &str)] = &[
 const SURVEY: &[(&str, bool, &str)] = &[
     ("service", false, "A service's name"),
     ("operation", false, "One of its endpoints, as request-counts names it"),
-    ("q", false, "Instead of both, a TraceQL filter"),
+    ("env", false, "Only this environment"),
+    ("q", false, "Instead of these three, a TraceQL filter"),
     START,
     END,
 ];

@@ -116,6 +116,7 @@ pub(crate) fn parse_changes(
         // The future has no requests yet, which would look like an outage.
         end_unix_nanos: window.end_unix_nanos.min(rules.now_unix_nanos.max(earliest_end)),
         ago: params.duration_nanos("ago")?.filter(|ago| *ago > 0),
+        now_unix_nanos: rules.now_unix_nanos,
     };
     Ok((question, thresholds(params)?))
 }
