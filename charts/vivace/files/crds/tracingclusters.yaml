@@ -2322,14 +2322,15 @@ spec:
                               type: object
                           type: object
                         topics:
-                          description: "Subscribed topics: Incidents, and Errors that are new, have regressed or came with a release. Default: Incidents. Change: rolling restart."
+                          description: "Subscribed topics: Incidents; Errors that are new, have regressed or came with a release; and MissingSpans, for services that have stopped sending spans, which needs nodes of 0.7. Default: Incidents. Change: rolling restart."
                           items:
                             description: A kind of notifications.
                             enum:
                             - Incidents
                             - Errors
+                            - MissingSpans
                             type: string
-                          maxItems: 2
+                          maxItems: 3
                           minItems: 1
                           type: array
                           x-kubernetes-list-type: set
