@@ -33,6 +33,7 @@ use query::budget::{Budget, Reservation};
 use crate::stats::ScanStats;
 
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "nearly every response is the large variant")]
 pub enum LiveScanResponse {
     Scanned(LiveResult),
     /// The node does not lead one of the generations, or no majority confirms it.
