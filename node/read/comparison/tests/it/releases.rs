@@ -98,7 +98,10 @@ fn an_ignored_error_hides_no_other() {
 fn failures_that_the_release_may_not_have_caused_do_not_pass() {
     let on_one_pod = spans("", ROLLOUT, 1, |number, _, is_new| get(is_new && number % 4 == 1));
     let brief = spans("", ROLLOUT, 1, |_, second, is_new| {
-        get(second % 97 == 0 || (is_new && (700..720).contains(&second)))
+        get(match is_new {
+            true => (700..720).contains(&second),
+            false => second % 97 == 0,
+        })
     });
     for (spans, doubt) in [
         (on_one_pod, "only one of the new pods"),
