@@ -166,6 +166,7 @@ async fn every_json_answer_has_its_fields_in_the_openapi_document() {
         faults: Vec::new(),
     };
     send_failing_requests(node.otlp_http).await;
+    send_two_environments(node.otlp_http).await;
     load(&node, "--tenant outage --incident cart=down --requests 2 --elapsed 2m").await;
     load(
         &node,
@@ -204,6 +205,18 @@ async fn send_failing_requests(otlp: SocketAddr) {
     });
     let request = post(otlp, "/v1/traces", &traces("todos", &Vec::from_iter(spans)));
     send(request.header(TENANT, "failing")).await;
+}
+
+/// The tenant `stages` gets a request to `catalog` in each of two environments.
+async fn send_two_environments(otlp: SocketAddr) {
+    for (trace, environment) in [(1, "staging"), (2, "production")] {
+        let mut request = traces("catalog", &[root(trace, 2, now_unix_nanos() - MINUTE)]);
+        request["resourceSpans"][0]["resource"]["attributes"] = json!([
+            attribute("service.name", "catalog"),
+            attribute("deployment.environment.name", environment),
+        ]);
+        send(post(otlp, "/v1/traces", &request).header(TENANT, "stages")).await;
+    }
 }
 
 /// The tenant `unusual` gets trace 1 with every field of OTLP, trace 2 with a different root, and trace 3 with many spans.
@@ -324,7 +337,7 @@ async fn ask_for_comparisons(audit: &mut Audit, node: &Running) {
         "/api/changes",
         "/api/changes?since=2m",
     ];
-    for tenant in ["outage", "rollout", "release", "empty"] {
+    for tenant in ["outage", "rollout", "release", "stages", "empty"] {
         audit.get_all(node, tenant, &paths).await;
     }
     let canary = post(

@@ -129,7 +129,10 @@ impl JobRunner for TestHost {
         Box::pin(async move {
             let (host, compactor) = (self, self.fixture.compactor());
             let merger = compactor.merger();
-            RuleJobs { host, merger }.run(job).await
+            match job {
+                JobSpec::Merge { .. } => merger.run(job).await,
+                _ => RuleJobs { host, merger }.run(job).await,
+            }
         })
     }
 }
@@ -230,9 +233,7 @@ impl Node {
 
     /// Rewrites the next planned block on this node; false if there is none.
     pub(crate) async fn step(&self) -> bool {
-        let (host, compactor) = (&self.host, self.host.fixture.compactor());
-        let merger = compactor.merger();
-        self.step_on(&RuleJobs { host, merger }).await
+        self.step_on(&self.host).await
     }
 
     /// Has `runner` rewrite the next planned block.

@@ -1,23 +1,9 @@
 //! Tests that thinning changes no count when spans lie in two blocks, because they were sent again.
 
-use futures::future::BoxFuture;
 use lifecycle::Host as _;
 use opentelemetry_proto::tonic::trace::v1::Span;
-use shard::jobs::{JobOutput, JobRunner, JobSpec};
 
-use crate::node::{DAY, HOUR, Node, TestHost, span_of};
-
-/// Runs merges too, as the runner of a real node does.
-struct WithMerges<'a>(&'a TestHost);
-
-impl JobRunner for WithMerges<'_> {
-    fn run(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
-        match job {
-            JobSpec::Merge { .. } => Box::pin(async move { self.0.fixture.compactor().merger().run(job).await }),
-            _ => self.0.run(job),
-        }
-    }
-}
+use crate::node::{DAY, HOUR, Node, span_of};
 
 /// A hundred traces of one span, every tenth an error.
 fn hundred(first: u32, start_seconds: u64) -> Vec<Span> {
@@ -41,7 +27,7 @@ async fn thin_until(node: &Node, nanos: u64) {
         node.jump_to(node.elapsed() + HOUR);
         node.host.fixture.find_long_traces().await;
         assert_eq!(node.thinner.plan(&node.host).await, None);
-        while node.step_on(&WithMerges(&node.host)).await {}
+        while node.step().await {}
     }
 }
 
