@@ -7,7 +7,8 @@
 //! answer        = stored tables + corrections
 //! ```
 //! The sum telescopes to f(whole trace) for any number of pieces. Live spans come last, and their leader corrects them.
-//! `overlap` finds the blocks that share traces, `counting` reads their pieces, and `measures` has each f.
+//! `overlap` finds the blocks that share traces, `counting` reads their pieces, and `measures` has each f. `seams` and
+//! `outdated` keep a correction in use while merges go on.
 //!
 //! Invariants:
 //! - A query uses every cached correction. It computes the others only if the catalog shows that they are cheap enough.
@@ -16,8 +17,10 @@
 
 mod counting;
 pub(crate) mod measures;
+mod outdated;
 mod overlap;
 mod planning;
+mod seams;
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -33,7 +36,8 @@ use query::source::TimeRange;
 use shard::read::cache::{Key, Kind, Pool, Stored};
 
 use self::counting::Failure;
-use self::measures::{CountsMeasure, DependenceMeasure, Measure};
+use self::measures::{CountsMeasure, DependenceMeasure, Measure, QUICK_COST_MAX};
+use self::outdated::Outdated;
 pub(crate) use self::overlap::Overlap;
 use self::overlap::cost_of;
 use self::planning::LongTraceIndex;
@@ -174,18 +178,22 @@ pub(crate) struct Corrector<'a> {
     long: LongTraceIndex,
     /// The cost of the corrections of all flushed blocks that wait for their merge, whether they are cached or not.
     flushed_cost: u64,
+    /// More spans are still to be expected for the time after this.
+    in_flight_from: u64,
     /// The time from which corrections are missing, in unix nanoseconds.
     pub(crate) provisional_from: Option<u64>,
 }
 
 impl<'a> Corrector<'a> {
     pub(crate) fn new(snapshot: &'a Snapshot, window: TimeRange, context: &'a QueryContext) -> Self {
+        let arrivals = snapshot.blocks().map(|record| record.arrived_unix_nanos());
         Self {
             snapshot,
             context,
             window,
             long: LongTraceIndex::default(),
             flushed_cost: cost_of(&planning::of_flushed_blocks(snapshot)),
+            in_flight_from: arrivals.max().unwrap_or(0).saturating_sub(IN_FLIGHT_NANOS),
             provisional_from: None,
         }
     }
@@ -210,17 +218,24 @@ impl<'a> Corrector<'a> {
             if overlap.is_empty() {
                 continue;
             }
-            let key = overlap.key(&self.snapshot.tenant, measure.key());
-            match key.and_then(|key| self.context.caches.get(&key)) {
+            match self.cached(&**measure, &overlap) {
                 Some(cached) => found.push((overlap, cached.of::<M>())),
                 None if overlap.is_unmerged => of_unmerged.push(overlap),
                 None => of_merged.push(overlap),
             }
         }
+        if cost_of(&of_merged) > QUICK_COST_MAX.min(M::cost_max(self.limits())) {
+            of_merged = Box::pin(self.use_former(&**measure, of_merged, &mut found)).await;
+        }
         // Each group is computed entirely or not at all, because a part of it would take time and leave the answer provisional.
         for (group, cost_min) in [(of_merged, 0), (of_unmerged, self.flushed_cost)] {
             if cost_of(&group).max(cost_min) > M::cost_max(self.limits()) {
-                group.iter().for_each(|overlap| self.skip(overlap));
+                for overlap in group {
+                    match self.outdated(&**measure, &overlap) {
+                        Some(outdated) => self.use_outdated::<M>(overlap, outdated, &mut found),
+                        None => self.skip(&overlap),
+                    }
+                }
                 continue;
             }
             let loading = Vec::from_iter(
@@ -247,6 +262,55 @@ impl<'a> Corrector<'a> {
         Ok(found)
     }
 
+    fn cached<M: Measure>(&self, measure: &M, overlap: &Overlap) -> Option<CachedCorrection> {
+        self.context
+            .caches
+            .get(&overlap.key(&self.snapshot.tenant, measure.key())?)
+    }
+
+    /// Adds the corrections that were computed before the last merges, if they still hold or lack only recent spans. Returns the
+    /// other overlaps.
+    async fn use_former<M: Measure>(
+        &mut self,
+        measure: &M,
+        overlaps: Vec<Overlap>,
+        found: &mut Vec<Corrected<M::Sum>>,
+    ) -> Vec<Overlap> {
+        let finding = Vec::from_iter(overlaps.into_iter().map(|overlap| {
+            let corrector = &*self;
+            Box::pin(async move {
+                let earlier_spans: u64 = overlap.sides[0].blocks.iter().map(|record| record.spans).sum();
+                match earlier_spans <= QUICK_COST_MAX && corrector.may_be_only_outdated(measure, &overlap) {
+                    true => corrector.with_traces(overlap.clone()).await.unwrap_or(overlap),
+                    false => overlap,
+                }
+            })
+        }));
+        let overlaps: Vec<_> = futures::stream::iter(finding)
+            .buffered(CONCURRENT_CORRECTIONS)
+            .collect()
+            .await;
+        let mut others = Vec::new();
+        for overlap in overlaps.into_iter().filter(|overlap| !overlap.is_empty()) {
+            if let Some(cached) = self.cached(measure, &overlap) {
+                found.push((overlap, cached.of::<M>()));
+                continue;
+            }
+            match self.outdated(measure, &overlap) {
+                Some(outdated) if outdated.from_unix_nanos >= self.in_flight_from => {
+                    self.use_outdated::<M>(overlap, outdated, found)
+                }
+                _ => others.push(overlap),
+            }
+        }
+        others
+    }
+
+    fn use_outdated<M: Measure>(&mut self, overlap: Overlap, outdated: Outdated, found: &mut Vec<Corrected<M::Sum>>) {
+        self.skip_spans_from(outdated.from_unix_nanos);
+        found.extend(outdated.correction.map(|cached| (overlap, cached.of::<M>())));
+    }
+
     /// Computes a correction, unless it is cached or another query is computing it. `None` if no trace is split after all.
     async fn load<M: Measure>(
         &self,
@@ -256,6 +320,7 @@ impl<'a> Corrector<'a> {
         let overlap = Box::pin(self.with_traces(overlap)).await?;
         let key = overlap.key(&self.snapshot.tenant, measure.key());
         let Some(key) = key.filter(|_| !overlap.is_empty()) else {
+            self.remember(&**measure, &overlap, None);
             return Ok(None);
         };
         let computing = async {
@@ -266,23 +331,22 @@ impl<'a> Corrector<'a> {
             })
         };
         let cached = self.context.caches.get_or_load(key, Box::pin(computing)).await?;
+        self.remember(&**measure, &overlap, Some(cached.clone()));
         Ok(Some((overlap, cached)))
     }
 
     fn skip(&mut self, overlap: &Overlap) {
-        if overlap.is_unmerged {
-            self.skip_spans_from(overlap.start_unix_nanos());
-        } else {
-            self.mark_from(overlap.start_unix_nanos());
+        match &overlap.own {
+            _ if overlap.is_unmerged => self.skip_spans_from(overlap.start_unix_nanos()),
+            Some(own) if own.min_unix_nanos >= self.in_flight_from => self.skip_spans_from(own.min_unix_nanos),
+            _ => self.mark_from(overlap.start_unix_nanos()),
         }
     }
 
     /// Leaves out the correction of new spans that start at or after this time. Earlier times are then counted as if those
     /// spans had not arrived yet, which needs no mark while late spans are still to be expected.
     fn skip_spans_from(&mut self, unix_nanos: u64) {
-        let arrivals = self.snapshot.blocks().map(|record| record.arrived_unix_nanos());
-        let in_flight_from = arrivals.max().unwrap_or(0).saturating_sub(IN_FLIGHT_NANOS);
-        if unix_nanos <= self.window.end_unix_nanos || unix_nanos < in_flight_from {
+        if unix_nanos <= self.window.end_unix_nanos || unix_nanos < self.in_flight_from {
             self.mark_from(unix_nanos);
         }
     }
@@ -296,23 +360,18 @@ impl<'a> Corrector<'a> {
 }
 
 /// Caches the corrections of a tenant that has more of them than a query would compute, newest first, while `goes_on` is true.
-/// It leaves out the flushed blocks that begin after `flushed_until`, in unix nanoseconds, because a merge soon replaces them.
+/// It leaves out the corrections that lack only spans after `due_until`, in unix nanoseconds, because merges soon change those.
 ///
 /// Cancel: the finished corrections stay cached.
 #[boxed::future]
-pub async fn prepare(
-    snapshot: &Snapshot,
-    flushed_until: u64,
-    context: &QueryContext,
-    goes_on: &(dyn Fn() -> bool + Sync),
-) {
+pub async fn prepare(snapshot: &Snapshot, due_until: u64, context: &QueryContext, goes_on: &(dyn Fn() -> bool + Sync)) {
     let mut corrector = Corrector::new(snapshot, TimeRange::ALWAYS, context);
     corrector.include_long_traces().await;
     let mut overlaps = corrector.overlaps_of_blocks(&BTreeSet::new());
     if cost_of(&overlaps) <= CountsMeasure::cost_max(corrector.limits()) {
         return;
     }
-    overlaps.retain(|overlap| !overlap.is_unmerged || overlap.start_unix_nanos() <= flushed_until);
+    overlaps.retain(|overlap| overlap.own.as_ref().is_none_or(|own| own.min_unix_nanos <= due_until));
     overlaps.sort_by_cached_key(|overlap| std::cmp::Reverse(overlap.arrived_unix_nanos()));
     let counts = Arc::new(CountsMeasure::new(&snapshot.tenant, context));
     let dependence = Arc::new(DependenceMeasure);
@@ -323,6 +382,20 @@ pub async fn prepare(
             return;
         }
         // After a failure the queries mark their answers, and the next round tries again.
+        let Ok(overlap) = Box::pin(corrector.with_traces(overlap)).await else {
+            continue;
+        };
+        let outdated = [
+            corrector.outdated(&*counts, &overlap),
+            corrector.outdated(&*dependence, &overlap),
+        ];
+        if outdated.iter().all(|outdated| {
+            outdated
+                .as_ref()
+                .is_some_and(|outdated| outdated.from_unix_nanos > due_until)
+        }) {
+            continue;
+        }
         if let Ok(Some((overlap, of_counts))) = Box::pin(corrector.load(&counts, overlap)).await
             && let Ok(Some((_, of_dependence))) = Box::pin(corrector.load(&dependence, overlap)).await
         {

@@ -17,11 +17,11 @@ use super::reader::Reader;
 
 /// A starting node first serves its queries and recovers its shards.
 const START_DELAY: Duration = Duration::from_secs(30);
-/// Flushed blocks become due as they age, also while the catalog does not change.
+/// Corrections become due as they age, also while the catalog does not change.
 const IDLE_INTERVAL: Duration = Duration::from_secs(15);
-/// A busy tenant's flushed blocks are usually merged before their spans have this age. It leaves a minute for the work, so that
+/// A busy tenant's flushed blocks are usually merged before their spans have this age. It leaves two minutes for the work, so that
 /// only the last five minutes of an answer are provisional.
-const FLUSHED_AGE: Duration = Duration::from_secs(4 * 60);
+const DUE_AGE: Duration = Duration::from_secs(3 * 60);
 /// A round begins no further correction after this time.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(2);
 /// The task rests this many times as long as a round has taken, so it uses at most a fifth of one CPU.
@@ -55,7 +55,7 @@ impl Reader {
         let first = round.checked_rem(tenants.len()).unwrap_or(0);
         tenants.rotate_left(first);
         let now = CatalogClient::now(&*self.ring).unix_nanos;
-        let flushed_until = now.saturating_sub(FLUSHED_AGE.as_nanos() as u64);
+        let due_until = now.saturating_sub(DUE_AGE.as_nanos() as u64);
         let mut context = self.background_context();
         context.cpu_account = TenantId::new(CPU_ACCOUNT).ok();
         let goes_on = move || Instant::now() < deadline;
@@ -65,7 +65,7 @@ impl Reader {
             }
             let mut snapshot = Snapshot::of_blocks(Arc::clone(&view), tenant);
             self.erasures.hide(&mut snapshot, &self.limits());
-            search::corrections::prepare(&snapshot, flushed_until, &context, &goes_on).await;
+            search::corrections::prepare(&snapshot, due_until, &context, &goes_on).await;
             tokio::task::yield_now().await;
         }
     }

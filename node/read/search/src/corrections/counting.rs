@@ -6,18 +6,16 @@ use std::sync::Arc;
 
 use catalog::BlockRecord;
 use model::TraceId;
-use model::column::Cell;
 use query::Prefilter;
-use query::source::{Chunk, ColumnRead, ColumnRef};
+use query::source::Chunk;
 use shard::read::blocks::OpenBlock;
-use twox_hash::XxHash3_128;
 
 use super::measures::Measure;
 use super::overlap::{Overlap, Side};
 use super::{CONCURRENT_CORRECTIONS, Correction};
 use crate::chunk::row_group::FetchContext;
 use crate::context::QueryContext;
-use crate::error::chain;
+use crate::error::{chain, unreadable};
 use crate::execute::split_traces::{Demands, Joiner, open_places};
 use crate::plan::job::JoinedPlaces;
 use crate::snapshot::Snapshot;
@@ -72,53 +70,34 @@ pub(super) async fn correction<M: Measure>(
     .await
 }
 
-/// A hash of the spans of `traces` in these blocks, which does not depend on the block or row of each span. `None` if there is no
-/// block, or if one has parts of spans: a merge folds those into their spans, which changes the spans but not their ids.
-pub(super) async fn hash_of_spans(
-    blocks: Vec<Arc<BlockRecord>>,
-    traces: Arc<[TraceId]>,
+/// The ids of a block's traces that `is_wanted` accepts. They are in no order, and may repeat.
+pub(super) async fn trace_ids(
+    record: &Arc<BlockRecord>,
+    is_wanted: impl Fn(&TraceId) -> bool,
     snapshot: &Snapshot,
     context: &QueryContext,
-) -> Result<Option<u128>, Failure> {
-    if blocks.is_empty() {
-        return Ok(None);
+) -> Result<Vec<TraceId>, Failure> {
+    let failure = |error: shard::Error| Failure(unreadable(record, &error));
+    let opening = context.blocks.open_for_scan(&snapshot.view, record);
+    let open = Box::pin(opening).await.map_err(failure)?;
+    let mut wanted = Vec::new();
+    for group in 0..open.index().fences().len() {
+        let ids = open.block().trace_ids(group).await;
+        let ids = ids.map_err(|error| failure(error.into()))?;
+        wanted.extend(ids.into_iter().filter(&is_wanted));
     }
-    on_query_thread(snapshot, context, move |reader| {
-        let mut hash = 0_u128;
-        let opened = reader.visit(&Side::of_blocks(blocks), &traces, &mut |chunk| {
-            hash = hash.wrapping_add(sum_of_span_hashes(chunk)?);
-            Ok(())
-        })?;
-        let has_parts = |block: &Arc<OpenBlock>| block.index().may_add_to_spans() || block.index().has_folded_parts();
-        Ok((!opened.iter().any(has_parts)).then_some(hash))
-    })
-    .await
-}
-
-fn sum_of_span_hashes(chunk: &dyn Chunk) -> query::Result<u128> {
-    let traces = chunk.traces()?;
-    let ids = chunk.read_column(ColumnRead::all(&ColumnRef::SpanId))?;
-    let kinds = chunk.read_column(ColumnRead::all(&ColumnRef::Kind))?;
-    let statuses = chunk.read_column(ColumnRead::all(&ColumnRef::Status))?;
-    let mut sum = 0_u128;
-    for (row, ordinal) in (0..).zip(traces.ordinals) {
-        let kind_and_status = [Cell::at(&kinds, row).int() as u8, Cell::at(&statuses, row).int() as u8];
-        let id: [u8; 8] = Cell::at(&ids, row).id();
-        let span = [&traces.ids[*ordinal as usize].0[..], &id[..], &kind_and_status[..]].concat();
-        sum = sum.wrapping_add(XxHash3_128::oneshot(&span));
-    }
-    Ok(sum)
+    Ok(wanted)
 }
 
 /// Reads pieces of traces on a thread that may block.
-struct PieceReader {
+pub(super) struct PieceReader {
     /// Has only blocks.
     snapshot: Snapshot,
     context: QueryContext,
     fetch_context: FetchContext,
 }
 
-async fn on_query_thread<T: Send + 'static>(
+pub(super) async fn on_query_thread<T: Send + 'static>(
     snapshot: &Snapshot,
     context: &QueryContext,
     work: impl FnOnce(&PieceReader) -> Result<T, Failure> + Send + 'static,
@@ -152,7 +131,7 @@ async fn on_query_thread<T: Send + 'static>(
 
 impl PieceReader {
     /// Passes the side's pieces of the ascending `traces` to `visit`, joined and folded. Returns the blocks that may hold any.
-    fn visit(
+    pub(super) fn visit(
         &self,
         side: &Side,
         traces: &[TraceId],

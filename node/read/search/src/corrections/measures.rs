@@ -18,8 +18,8 @@ use crate::context::QueryContext;
 
 /// The bytes that a correction is assumed to read for each row that it decodes, with room for the query's own reads.
 const ROW_BYTES: u64 = 32;
-/// A screen asks for many counts at once, so each computes only corrections that take a fraction of a second.
-const COUNTS_COST_MAX: u64 = 2_000_000;
+/// Corrections of up to this cost take a fraction of a second.
+pub(super) const QUICK_COST_MAX: u64 = 2_000_000;
 
 /// A way of counting in which different traces add up.
 pub(crate) trait Measure: Send + Sync + 'static {
@@ -63,7 +63,8 @@ impl Measure for CountsMeasure {
     }
 
     fn cost_max(limits: &Limits) -> u64 {
-        COUNTS_COST_MAX.min(limits.bytes_max / ROW_BYTES)
+        // A screen asks for many counts at once.
+        QUICK_COST_MAX.min(limits.bytes_max / ROW_BYTES)
     }
 
     fn add(&self, sum: &mut Counts, chunk: &dyn Chunk, budget: &Budget) -> query::Result<()> {

@@ -10,6 +10,7 @@ use shard::live::shard_state::Shard;
 use twox_hash::XxHash3_128;
 
 use super::CorrectionKey;
+use super::seams::SeamSpans;
 use crate::caches::shared_traces::PartKey;
 
 /// Costs are counted in rows whose columns have to be decoded. Opening a block costs about as much as this many rows.
@@ -51,9 +52,11 @@ pub(crate) struct Overlap {
     /// Ascending, and with false positives. `None` until the blocks' filters have been read: the overlap then has the traces that
     /// the block of its last side shares with the first side.
     pub(super) traces: Option<Arc<[TraceId]>>,
-    /// A hash of the traces' spans in the seams of the first side. Merges pass those spans from one seam to the next unchanged,
-    /// so it replaces the seams' ids in the cache key.
-    pub(super) seam_spans: Option<u128>,
+    /// The traces' spans in the seams of the first side. Merges pass those spans from one seam to the next unchanged, so their
+    /// hash replaces the seams' ids in the cache key.
+    pub(super) seam_spans: Option<Arc<[SeamSpans]>>,
+    /// The block of the last side, if the overlap has all traces that it shares with the first side.
+    pub(super) own: Option<Arc<BlockRecord>>,
     /// Whether the last sides are live spans or a flushed block, which a merge will soon replace.
     pub(super) is_unmerged: bool,
 }
@@ -74,9 +77,16 @@ impl Overlap {
     /// The same overlap for some of its traces, which ascend.
     pub(crate) fn only(self, traces: Vec<TraceId>) -> Self {
         Self {
-            traces: Some(traces.into()),
-            ..self
+            own: None,
+            ..self.with_only(traces)
         }
+    }
+
+    pub(super) fn with_only(mut self, traces: Vec<TraceId>) -> Self {
+        let is_kept = |spans: &&SeamSpans| traces.binary_search(&spans.trace).is_ok();
+        self.seam_spans = self.seam_spans.map(|all| all.iter().filter(is_kept).copied().collect());
+        self.traces = Some(traces.into());
+        self
     }
 
     /// The start of the earliest span that is counted wrongly without the correction. For unmerged spans it is their own start,
@@ -97,7 +107,9 @@ impl Overlap {
     /// `None` while the traces are not known.
     pub(super) fn key(&self, tenant: &TenantId, measure: String) -> Option<CorrectionKey> {
         let traces = self.traces.as_ref()?;
-        let mut numbers = vec![self.seam_spans.unwrap_or(0), self.sides.len() as u128];
+        let of_seams = self.seam_spans.iter().flat_map(|all| all.iter());
+        let seam_hash = of_seams.fold(0_u64, |sum, spans| sum.wrapping_add(spans.hash));
+        let mut numbers = vec![seam_hash.into(), self.sides.len() as u128];
         let mut blocks = Vec::new();
         for (at, side) in self.sides.iter().enumerate() {
             let is_hashed = |record: &BlockRecord| at == 0 && self.seam_spans.is_some() && record.is_seam();

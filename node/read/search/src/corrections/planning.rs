@@ -24,8 +24,8 @@ use super::Corrector;
 use super::counting::{self, Failure};
 use super::measures::Measure;
 use super::overlap::{LivePart, Overlap, Side};
+use super::seams::{self, SeamSpans};
 use crate::caches::shared_traces::{FilteredBlock, of_pair, sharing_pairs};
-use crate::error::unreadable;
 use crate::plan::long_traces::{holders_of, overdue_since};
 use crate::plan::opening::{few_listed, read_filters};
 use crate::plan::tail_parts::{TailPart, live_times, shared_by_parts, shared_with_blocks, tail_parts};
@@ -84,7 +84,7 @@ struct Sharing {
     /// The earlier blocks that may hold any of them.
     holders: Vec<BlockId>,
     /// See [`Overlap::seam_spans`].
-    seam_spans: Option<u128>,
+    seam_spans: Option<Arc<[SeamSpans]>>,
 }
 
 /// The earlier blocks, and then the block itself.
@@ -102,7 +102,8 @@ impl Key for SharingKey {
     const KIND: Kind = Kind::SharedTraces;
 
     fn heap_bytes(&self, sharing: &Self::Value) -> usize {
-        size_of::<Sharing>() + size_of_val(&*sharing.traces) + 2 * size_of_val(self.0.as_slice())
+        let of_seams = sharing.seam_spans.as_deref().map_or(0, size_of_val);
+        size_of::<Sharing>() + size_of_val(&*sharing.traces) + of_seams + 2 * size_of_val(self.0.as_slice())
     }
 
     fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
@@ -167,6 +168,7 @@ fn with_earlier_blocks(
             traces: None,
             seam_spans: None,
             is_unmerged: is_flushed(own),
+            own: Some(Arc::clone(own)),
         });
     }
     overlaps
@@ -226,6 +228,7 @@ impl Corrector<'_> {
                 traces: Some(traces.into()),
                 seam_spans: None,
                 is_unmerged: false,
+                own: None,
             });
         }
         overlaps
@@ -319,18 +322,9 @@ impl Corrector<'_> {
             .blocks
             .retain(|record| sharing.holders.contains(&record.id));
         let is_left_out = |trace: &TraceId| self.is_hidden(trace) || self.long.ids.binary_search(trace).is_ok();
-        Overlap {
-            traces: Some(
-                sharing
-                    .traces
-                    .iter()
-                    .copied()
-                    .filter(|trace| !is_left_out(trace))
-                    .collect(),
-            ),
-            seam_spans: sharing.seam_spans,
-            ..overlap
-        }
+        overlap.seam_spans.clone_from(&sharing.seam_spans);
+        let traces = sharing.traces.iter().copied().filter(|trace| !is_left_out(trace));
+        overlap.with_only(traces.collect())
     }
 
     async fn find_sharing(&self, overlap: &Overlap) -> Result<Arc<Sharing>, Failure> {
@@ -354,7 +348,7 @@ impl Corrector<'_> {
         let holders = Vec::from_iter(earlier.into_iter().map(|block| block.record));
         let seams = Vec::from_iter(holders.iter().filter(|record| record.is_seam()).cloned());
         let traces = Arc::<[TraceId]>::from(traces);
-        let seam_spans = counting::hash_of_spans(seams, Arc::clone(&traces), self.snapshot, self.context).await?;
+        let seam_spans = seams::spans_of(&seams, &traces, self.snapshot, self.context).await?;
         Ok(Arc::new(Sharing {
             traces,
             holders: holders.iter().map(|record| record.id).collect(),
@@ -367,17 +361,13 @@ impl Corrector<'_> {
         let mut pair = [one, other];
         pair.sort_by_key(|block| block.record.traces);
         let [smaller, larger] = pair;
-        let failure = |error: shard::Error| Failure(unreadable(&smaller.record, &error));
-        let opening = self.context.blocks.open_for_scan(&self.snapshot.view, &smaller.record);
-        let open = Box::pin(opening).await.map_err(failure)?;
-        let mut shared = Vec::new();
-        for group in 0..open.index().fences().len() {
-            let ids = open.block().trace_ids(group).await;
-            let mut ids = ids.map_err(|error| failure(error.into()))?;
-            ids.retain(|trace| larger.may_hold(trace));
-            shared.append(&mut ids);
-        }
-        Ok(shared)
+        counting::trace_ids(
+            &smaller.record,
+            |trace| larger.may_hold(trace),
+            self.snapshot,
+            self.context,
+        )
+        .await
     }
 }
 
@@ -421,6 +411,7 @@ fn of_tails(
         traces: Some(traces.into()),
         seam_spans: None,
         is_unmerged: true,
+        own: None,
     }
 }
 

@@ -541,11 +541,11 @@ async fn a_correction_that_is_too_large_for_a_query_is_provisional_until_it_is_p
     fixture.change_record(oldest, |record| record.spans = 10_000_000);
     let context = fixture.context(Budget::default());
     // The first round leaves the flushed block to its merge, because its spans are too recent.
-    for flushed_until in [START, NOW] {
+    for due_until in [START, NOW] {
         let (by_service, missing) = origins(&fixture).await;
         assert_eq!((by_service.len(), missing[0].code), (2, Code::Provisional));
         assert!(missing[0].contains("from 2023-11-06T00:07:00Z on"), "{missing:?}");
-        search::corrections::prepare(&*fixture.snapshot().await, flushed_until, &context, &|| true).await;
+        search::corrections::prepare(&*fixture.snapshot().await, due_until, &context, &|| true).await;
     }
     assert_eq!(origins(&fixture).await, only_in_the_callee());
 }
@@ -568,6 +568,44 @@ async fn a_correction_is_kept_when_a_merge_passes_the_other_piece_to_a_new_seam(
         assert_eq!(origins(&fixture).await, only_in_the_callee());
         assert_eq!(fixture.caches.usage(Kind::Correction).misses, 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_spans_make_a_large_block_provisional_only_from_their_own_time() {
+    let failed = |trace, id, kind, service, minute| Sent {
+        kind,
+        service,
+        minute,
+        is_error: true,
+        ..server(trace, id, "pay")
+    };
+    let mut fixture = Fixture::new();
+    let mut store = async |spans: Vec<Sent>, is_seam: bool| {
+        fixture.send_body(&Vec::from_iter(spans.iter().flat_map(Sent::body)));
+        fixture.flush().await;
+        let snapshot = fixture.snapshot().await;
+        let flushed = snapshot.blocks().find(|record| record.level == 0).unwrap();
+        fixture.change_record(flushed.id, |record| {
+            record.level = 1;
+            match is_seam {
+                true => record.extent.settlement = Settlement::Seam { holders: Vec::new() },
+                false => record.spans = 10_000_000,
+            }
+        });
+        let unprepared = origins(&fixture).await;
+        let context = fixture.context(Budget::default());
+        search::corrections::prepare(&*fixture.snapshot().await, NOW, &context, &|| true).await;
+        (unprepared, origins(&fixture).await)
+    };
+    let callers = [0, 1].map(|trace| [failed(trace, 1, super::SERVER, 0, 7), failed(trace, 2, CLIENT, 0, 7)]);
+    store(callers.concat(), false).await;
+    let (_, prepared) = store(vec![failed(0, 3, super::SERVER, 1, 8)], true).await;
+    assert_eq!(prepared, (vec![("s0".to_owned(), 1), ("s1".to_owned(), 1)], Vec::new()));
+
+    let ((by_service, missing), prepared) = store(vec![failed(1, 3, super::SERVER, 1, 30)], true).await;
+    assert_eq!(by_service, [("s0".to_owned(), 1), ("s1".to_owned(), 2)]);
+    assert!(missing[0].contains("from 2023-11-06T00:30:00Z on"), "{missing:?}");
+    assert_eq!(prepared, (vec![("s1".to_owned(), 2)], Vec::new()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
