@@ -12,7 +12,8 @@
 //!
 //! Invariants:
 //! - A query uses every cached correction. It computes the others only if the catalog shows that they are cheap enough.
-//! - An answer that lacks a correction says from which time on it is provisional.
+//! - An answer that lacks a correction says from which time on it is provisional. The exception is a window that ends before the
+//!   uncorrected spans start, if these are under five minutes old: the answer treats them as still on their way.
 //! - Nothing is stored, so a mistake never becomes permanent.
 
 mod counting;
@@ -359,8 +360,10 @@ impl<'a> Corrector<'a> {
     }
 }
 
-/// Caches the corrections of a tenant that has more of them than a query would compute, newest first, while `goes_on` is true.
-/// It leaves out the corrections that lack only spans after `due_until`, in unix nanoseconds, because merges soon change those.
+/// Fills the cache with the corrections of a tenant for which they are too costly for a query. The newest come first, and the work
+/// stops when `goes_on` returns false.
+///
+/// A correction is due once it lacks a span that starts before `due_until`, in unix nanoseconds. Merges still move newer spans.
 ///
 /// Cancel: the finished corrections stay cached.
 #[boxed::future]
