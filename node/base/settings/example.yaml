@@ -338,8 +338,11 @@ query:
   #   lookback: 1d # of queries that name none
   #   autocomplete_keys: [] # tags whose values Lens suggests
 
-# Memory budgets, counted in bytes held. An absent budget is a share of the memory available to the process: the limit of its
-# cgroup (the pod's), or all of the machine's. Together the shares leave room for the program itself.
+scanners: # the query pool; reloaded while the node runs
+  certificate_name: scanners.vivace.internal
+  cores_max: 0 # of all scanners that an autoscaler may start; 0: only connected scanners count
+  spans_min: 2000000 # a smaller scan stays on the nodes
+
 links: # from the web UI; reloaded while the node runs
   grafana_url: "" # https://grafana.example.com: spans, services and incidents link to their logs and metrics there
   logs_datasource: Loki # its uid or name in Grafana; "": no link
@@ -348,6 +351,8 @@ links: # from the web UI; reloaded while the node runs
   tenants: {} # acme: {logs_datasource: loki-acme, metrics_datasource: mimir-acme}
   custom: [] # [{name: Runbook, url: "https://wiki.example.com/{service}", pages: [service, incident]}]
 
+# Memory budgets, counted in bytes held. An absent budget is a share of the memory available to the process: the limit of its
+# cgroup (the pod's), or all of the machine's. Together the shares leave room for the program itself.
 memory:
   # heads: 1GiB # live spans
   # in_flight: 256MiB # received, not answered

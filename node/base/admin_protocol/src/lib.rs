@@ -10,6 +10,7 @@ mod command;
 pub mod feature_level;
 pub mod receipt;
 mod ring;
+mod scanners;
 mod signals;
 mod span_metrics;
 mod status;
@@ -17,6 +18,7 @@ pub mod version;
 
 pub use command::{Command, DrainMode, MemberZone};
 pub use ring::{LAG_MAX, Member, MemberState, RaftId, RingView, Role, Shard, Shards, TenantUse, Volume};
+pub use scanners::ScannersView;
 use settings::{LimitSettings, NodeSettings};
 pub use signals::Signals;
 pub use span_metrics::{ReceiverView, SpanMetricsView, TenantMetricsView};
@@ -29,6 +31,8 @@ pub use status::{
 /// that a poll of n nodes reads 3n members and not n². With the query `leader`, a follower returns the status of the
 /// ring's leader if it can get it.
 pub const STATUS_PATH: &str = "/admin/v1/status";
+/// `GET` returns only the [`ScannersView`] of the status, for autoscalers that poll often.
+pub const SCANNERS_PATH: &str = "/admin/v1/scanners";
 /// `POST` runs a [`Command`].
 pub const COMMAND_PATH: &str = "/admin/v1/command";
 /// In the last error of a node that neither founds nor rebuilds a cluster, because the prefix's owner is alive.

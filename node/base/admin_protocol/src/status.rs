@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use settings::Period;
 
-use crate::{Member, RaftId, RingView, Signals, SpanMetricsView, TenantUse};
+use crate::{Member, RaftId, RingView, ScannersView, Signals, SpanMetricsView, TenantUse};
 
 /// A node's report on itself, its bucket and its view of the ring.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -57,6 +57,9 @@ pub struct NodeStatus {
     pub view: Option<RingView>,
     #[serde(default)]
     pub signals: Option<Signals>,
+    /// Absent on a standalone node, and in versions without scanners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scanners: Option<ScannersView>,
     /// The state of span metrics generation, if it is enabled.
     #[serde(default)]
     pub span_metrics: Option<SpanMetricsView>,

@@ -5,13 +5,14 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use crate::listen::is_loopback;
 use crate::problem::Problems;
 use crate::quantity::Period;
 use crate::section::section;
 use crate::storage::is_prefix;
 
 /// Longest name, zone or address: a DNS name and a port.
-const NAME_BYTES_MAX: usize = 253;
+pub(crate) const NAME_BYTES_MAX: usize = 253;
 const JOIN_MAX: usize = 64;
 
 section! {
@@ -96,12 +97,7 @@ impl ClusterSettings {
         if self.voters.is_some_and(|voters| !matches!(voters, 1 | 3 | 5 | 7)) {
             problems.add("voters", "must be 1, 3, 5 or 7");
         }
-        problems.names_at_most("join", self.join.len(), JOIN_MAX, "nodes");
-        for (index, address) in self.join.iter().enumerate() {
-            if !is_host_and_port(address) {
-                problems.add(&format!("join.{index}"), format!("{address:?} is not host:port"));
-            }
-        }
+        self.check_dialing(problems);
         if let Some(address) = self.advertise.as_ref().filter(|address| !is_host_and_port(address)) {
             problems.add("advertise", format!("{address:?} is not host:port"));
         }
@@ -125,27 +121,12 @@ impl ClusterSettings {
                 format!("{source:?} is not a valid prefix: write it like storage.prefix"),
             );
         }
-        problems.between(
-            "connect_timeout",
-            self.connect_timeout,
-            Period::millis(100),
-            Period::secs(30),
-        );
-        if let Some(tls) = &self.tls {
-            problems.at("cluster.tls", |problems| tls.check(problems));
-        }
         match peer {
             None if !self.join.is_empty() => {
                 problems.add("join", "needs listen.peer, where the others reach this node")
             }
             None => {}
-            Some(_) if self.tls.is_some() && self.plaintext => {
-                problems.add("plaintext", "contradicts cluster.tls: choose one");
-            }
-            Some(_) if self.tls.is_none() && !self.plaintext => problems.add(
-                "tls",
-                "is missing: peers speak TLS; on one machine cluster.plaintext may be set instead",
-            ),
+            Some(_) if self.tls.is_some() == self.plaintext => self.refuse_security(problems),
             Some(peer) if self.plaintext && !peer.ip().is_loopback() => {
                 problems.add(
                     "plaintext",
@@ -156,6 +137,52 @@ impl ClusterSettings {
                 problems.add("advertise", format!("is missing: peers cannot connect to {peer}"));
             }
             Some(_) => {}
+        }
+    }
+
+    pub(crate) fn check_for_scanner(&self, problems: &mut Problems) {
+        self.check_dialing(problems);
+        if self.join.is_empty() {
+            problems.add("join", "is missing: name the peer address of one node or more");
+        }
+        let is_local = |address: &&String| address.starts_with("localhost:") || address.parse().is_ok_and(is_loopback);
+        if self.tls.is_some() == self.plaintext {
+            self.refuse_security(problems);
+        } else if let Some(remote) = self.join.iter().find(|address| self.plaintext && !is_local(address)) {
+            problems.add(
+                "plaintext",
+                format!("is only for loopback addresses, and {remote} is not one"),
+            );
+        }
+    }
+
+    /// The rules for connections to nodes.
+    fn check_dialing(&self, problems: &mut Problems) {
+        problems.names_at_most("join", self.join.len(), JOIN_MAX, "nodes");
+        for (index, address) in self.join.iter().enumerate() {
+            if !is_host_and_port(address) {
+                problems.add(&format!("join.{index}"), format!("{address:?} is not host:port"));
+            }
+        }
+        problems.between(
+            "connect_timeout",
+            self.connect_timeout,
+            Period::millis(100),
+            Period::secs(30),
+        );
+        if let Some(tls) = &self.tls {
+            problems.at("cluster.tls", |problems| tls.check(problems));
+        }
+    }
+
+    /// Reports that both of `tls` and `plaintext` are set, or neither.
+    fn refuse_security(&self, problems: &mut Problems) {
+        match self.plaintext {
+            true => problems.add("plaintext", "contradicts cluster.tls: choose one"),
+            false => problems.add(
+                "tls",
+                "is missing: peers speak TLS; on one machine cluster.plaintext may be set instead",
+            ),
         }
     }
 }

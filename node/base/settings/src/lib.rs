@@ -39,6 +39,7 @@ pub mod receivers;
 pub mod redaction;
 mod restart;
 pub mod retention_rules;
+pub mod scanners;
 mod schema;
 mod section;
 mod shape;
@@ -59,6 +60,7 @@ pub use listen::ClientTlsSettings;
 pub use problem::{Problem, SettingsError};
 pub use quantity::{ByteSize, Period};
 pub use redaction::RedactRule;
+pub use scanners::ScannerSettings;
 pub use schema::json_schema;
 pub use span_metrics::SpanMetricsSettings;
 pub use start::ExposedPort;
@@ -117,6 +119,9 @@ section! {
         retention: RetentionSettings = RetentionSettings::default(),
         /// Queries.
         query: QuerySettings = QuerySettings::default(),
+        /// The query pool.
+        #[serde(skip_serializing_if = "ScannerSettings::is_default")]
+        scanners: ScannerSettings = ScannerSettings::default(),
         /// Links from the web UI to other tools.
         #[serde(skip_serializing_if = "links::LinkSettings::is_default")]
         links: links::LinkSettings = links::LinkSettings::default(),
@@ -154,6 +159,7 @@ impl NodeSettings {
             compaction,
             retention,
             query,
+            scanners,
             links,
             memory,
             log,
@@ -187,6 +193,7 @@ impl NodeSettings {
         problems.at("compaction", |problems| compaction.check(problems));
         problems.at("retention", |problems| retention.check(problems, query.longest()));
         problems.at("query", |problems| query.check(problems));
+        problems.at("scanners", |problems| scanners.check(problems, self));
         problems.at("links", |problems| links.check(problems));
         problems.at("memory", |problems| memory.check(problems));
         problems.at("log", |problems| log.check(problems));

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::links::LinkSettings;
-use crate::{LimitSettings, NodeSettings, SpanMetricsSettings};
+use crate::{LimitSettings, NodeSettings, ScannerSettings, SpanMetricsSettings};
 
 impl NodeSettings {
     /// These settings without those that a running node reloads, and those that only fill an empty data directory.
@@ -13,6 +13,7 @@ impl NodeSettings {
             access: None,
             span_metrics: SpanMetricsSettings::default(),
             links: LinkSettings::default(),
+            scanners: ScannerSettings::default(),
             ..self.clone()
         };
         settings.incidents.tenants.clear();

@@ -24,7 +24,7 @@ use model::Clock;
 use settings::incidents::IncidentSettings;
 use settings::links::LinkSettings;
 use settings::memory::Budgets;
-use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
+use settings::{LimitSettings, NodeSettings, ScannerSettings, SpanMetricsSettings};
 
 use crate::cluster_clock::ClusterClock;
 use crate::policies::LimitSources;
@@ -49,6 +49,7 @@ pub struct NodeContext {
     pub limits: Arc<ArcSwap<LimitSettings>>,
     pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
     pub links: Arc<ArcSwap<LinkSettings>>,
+    pub scanners: Arc<ArcSwap<ScannerSettings>>,
     /// Only its `tenants` are reloaded.
     pub incidents: Arc<ArcSwap<IncidentSettings>>,
     /// The written and the stored part of `limits`.
@@ -119,6 +120,7 @@ impl NodeContext {
             limits,
             span_metrics,
             links: Arc::new(ArcSwap::from_pointee(settings.links.clone())),
+            scanners: Arc::new(ArcSwap::from_pointee(settings.scanners.clone())),
             incidents: Arc::new(ArcSwap::from_pointee(settings.incidents.clone())),
             limit_sources: Arc::new(LimitSources::new(settings.limits.clone())),
             settings_file: Arc::default(),
@@ -148,6 +150,7 @@ impl NodeContext {
             access: self.access.settings(),
             span_metrics: SpanMetricsSettings::clone(&self.span_metrics.load()),
             links: LinkSettings::clone(&self.links.load()),
+            scanners: ScannerSettings::clone(&self.scanners.load()),
             incidents: IncidentSettings::clone(&self.incidents.load()),
             ..NodeSettings::clone(&self.settings)
         }

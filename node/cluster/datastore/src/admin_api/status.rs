@@ -67,6 +67,7 @@ impl Admin {
             retention: overdue::view(context, &self.ring),
             usage,
             view: Some(ring),
+            scanners: None,
             signals: Some(self.signals()),
             span_metrics: context.span_counters.is_used().then(|| self.remote_write.status()),
             limits: Some(limits),
