@@ -192,8 +192,8 @@ limits:
     queries_concurrent_max: 20 # per node
     queries_queued_max: 2000
     query_time_max: 1m
-    query_bytes_max: 2GiB # of blocks, read by one query; in a cluster, for each node
-    query_spans_max: 2000000000 # scanned by one query
+    # query_bytes_max: 2GiB # of blocks, read by one query, for each node; absent: follows the cores and the time limit
+    # query_spans_max: 2000000000 # scanned by one query; likewise
     query_join_steps_max: 10000000 # of structural operators in one trace, beyond which it is left out
     query_samples_max: 20000000 # computed by one metrics query
     query_memory_max: 256MiB # held by one query at once

@@ -70,14 +70,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Purge(args) => std::process::exit(runtime()?.block_on(commands::purge::command(args, out))?),
         Command::Load(args) => runtime()?.block_on(commands::load::command(args, out)),
         Command::Serve(args) => {
-            let settings = match args.settings() {
-                Ok(settings) => settings,
-                Err(error) => {
-                    // One line per problem, without an "Error:" prefix on the first.
-                    eprintln!("{error}");
-                    std::process::exit(2);
-                }
-            };
+            let settings = valid(args.settings());
             if args.check_config {
                 if let Some(exposure) = Exposure::of(&settings, settings.access.as_ref()) {
                     eprintln!("{exposure}");
@@ -90,23 +83,44 @@ fn run(command: Command) -> anyhow::Result<()> {
                 }
                 return Ok(writeln!(out, "settings are valid")?);
             }
-            #[cfg(feature = "jemalloc")]
-            {
-                allocator::tune_for(process::memory::available());
-                telemetry::memory::set_allocator(allocator::stats);
-            }
+            tune_allocator();
             let (runtime, background_runtime) = (runtime()?, process::cpu::background_runtime()?);
-            let outcome = runtime.block_on(standalone(settings, &args, background_runtime.handle().clone()));
-            // The runtimes end with the process. The thread of a cancelled query may still wait for a read, and would panic
-            // if the timers were shut down under it.
-            if let Err(error) = &outcome {
-                // Supervisors show a node's last line, and a store's answer may have several.
-                writeln!(&*STDERR, "{}", format!("{error:#}").replace('\n', " "))?;
-            }
-            telemetry::output::flush();
-            std::process::exit(outcome.is_err().into())
+            exit(runtime.block_on(standalone(settings, &args, background_runtime.handle().clone())))
+        }
+        Command::Scanner(args) => {
+            let (settings, runtime) = (valid(args.settings()), runtime()?);
+            tune_allocator();
+            exit(runtime.block_on(async { commands::scanner::command(settings, stop_on_signal()?).await }))
         }
     }
+}
+
+/// Ends the process if the settings are refused.
+fn valid(settings: Result<settings::NodeSettings, settings::SettingsError>) -> settings::NodeSettings {
+    settings.unwrap_or_else(|error| {
+        // One line per problem, without an "Error:" prefix on the first.
+        eprintln!("{error}");
+        std::process::exit(2)
+    })
+}
+
+fn tune_allocator() {
+    #[cfg(feature = "jemalloc")]
+    {
+        allocator::tune_for(process::memory::available());
+        telemetry::memory::set_allocator(allocator::stats);
+    }
+}
+
+/// Ends a node or a scanner. Its runtimes end with the process: the thread of a cancelled query may still wait for a read, and
+/// would panic if the timers were shut down under it.
+fn exit(outcome: anyhow::Result<()>) -> ! {
+    if let Err(error) = &outcome {
+        // Supervisors show the last line, and a store's answer may have several. The exit status remains if it is lost.
+        let _ = writeln!(&*STDERR, "{}", format!("{error:#}").replace('\n', " "));
+    }
+    telemetry::output::flush();
+    std::process::exit(outcome.is_err().into())
 }
 
 async fn standalone(

@@ -113,11 +113,14 @@ impl TraceAnswer {
     }
 }
 
-/// The per-query limits of a tenant. The memory of all its queries together is limited by the reader.
+/// The per-query limits of a tenant. The reader extends them by the capacity, and limits the memory of all its queries together.
 pub fn budget_limits(limits: &settings::Limits) -> Limits {
     Limits {
-        bytes_max: limits.query_bytes_max.bytes(),
-        spans_max: limits.query_spans_max.into(),
+        bytes_max: limits
+            .query_bytes_max
+            .unwrap_or(settings::limits::QUERY_BYTES_LEAST)
+            .bytes(),
+        spans_max: limits.query_spans_max.unwrap_or(settings::limits::QUERY_SPANS_LEAST),
         join_steps_max: limits.query_join_steps_max.into(),
         samples_max: limits.query_samples_max.into(),
         memory_max: limits.query_memory_max.bytes(),

@@ -5,6 +5,8 @@
 pub const OLDEST_PEER: u32 = 4;
 /// The newest level that this program knows.
 pub const NEWEST: u32 = 5;
+/// The level from which nodes accept scanners.
+pub const SCANNERS: u32 = 5;
 
 #[cfg(test)]
 mod tests {

@@ -14,8 +14,8 @@ pub use self::rows::RowWeights;
 
 /// The fixed-point weight of an unsampled span.
 pub const ONE: u64 = 1 << 14;
-/// The maximum weight, 2^18 spans, which exceeds any real sampling ratio. A sender may write any threshold, and sums of
-/// weights must not overflow.
+/// The maximum weight, 2^18 spans, which exceeds any real sampling ratio. A sender may write any threshold, and the
+/// weights of a block must add up within 64 bits. A query limits the sum of the weights that it counts.
 pub const HEAVIEST: u64 = ONE << 18;
 const _: () = assert!(HEAVIEST.checked_mul(u32::MAX as u64).is_some());
 /// Hex digits of a rejection threshold; a shorter one omits trailing zeros.

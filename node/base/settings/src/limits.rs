@@ -24,6 +24,9 @@ pub const RETENTION_MIN: Period = Period::hours(1);
 pub const WEEK: Period = Period::days(7);
 /// Longer than the time that timestamps cover.
 const ANY_RANGE: Period = Period::days(365_000);
+/// The least that a query may scan for each node, unless `query_bytes_max` and `query_spans_max` say otherwise.
+pub const QUERY_BYTES_LEAST: ByteSize = ByteSize::gib(2);
+pub const QUERY_SPANS_LEAST: u64 = 2_000_000_000;
 /// Most queries in `keep`, and in `erase`.
 pub const RULES_MAX: usize = 32;
 
@@ -103,10 +106,12 @@ limits! {
         queries_queued_max: u32 = 2_000,
         /// Time one query of this tenant may take, unless the timeout of its kind is shorter; then 504.
         query_time_max: Period = Period::minutes(1),
-        /// Bytes of blocks one query may read; above it 422.
-        query_bytes_max: ByteSize = ByteSize::gib(2),
-        /// Spans one query may scan, each once for every filter that it goes through; above it 422.
-        query_spans_max: u32 = 2_000_000_000,
+        /// Bytes of blocks one query may read, for each node; above it 422. Absent: 1 GiB for each minute of the query's time limit
+        /// and each core of the nodes and scanners, and at least 2 GiB for each node.
+        query_bytes_max: Option<ByteSize> = None => #[serde(skip_serializing_if = "is_unset")],
+        /// Spans one query may scan, for each node; above it 422. A span counts once for every filter that it goes through.
+        /// Absent: a billion for each such minute and core, and at least two billion for each node.
+        query_spans_max: Option<u64> = None => #[serde(skip_serializing_if = "is_unset")],
         /// Steps that structural operators may take in one trace, about one for each span and operator; a trace that takes more
         /// is left out, and the answer says so.
         query_join_steps_max: u32 = 10_000_000,
@@ -276,6 +281,8 @@ impl Limits {
         if is_any_range(&self.search_range_max) {
             self.search_range_max = WEEK;
         }
+        self.query_bytes_max.get_or_insert(QUERY_BYTES_LEAST);
+        self.query_spans_max.get_or_insert(QUERY_SPANS_LEAST);
         let defaults = Self::default();
         if self.attributes_max == defaults.attributes_max {
             self.attributes_max = 128;
@@ -325,6 +332,8 @@ impl Limits {
             ($($field:ident),*) => {
                 Self {
                     $($field: self.$field.min(other.$field),)*
+                    query_bytes_max: self.query_bytes_max.into_iter().chain(other.query_bytes_max).min(),
+                    query_spans_max: self.query_spans_max.into_iter().chain(other.query_spans_max).min(),
                     metrics_range_max: changed.min().unwrap_or(self.metrics_range_max),
                     retention: self.retention.max(other.retention),
                     thin_after: self.thins_after().into_iter().chain(other.thins_after()).min(),
@@ -334,8 +343,8 @@ impl Limits {
             };
         }
         strictest! {
-            trace_bytes_max, trace_spans_max, queries_concurrent_max, queries_queued_max, query_time_max, query_bytes_max,
-            query_spans_max, query_join_steps_max, query_samples_max, query_memory_max, queries_memory_max, trim_trace_ids,
+            trace_bytes_max, trace_spans_max, queries_concurrent_max, queries_queued_max, query_time_max,
+            query_join_steps_max, query_samples_max, query_memory_max, queries_memory_max, trim_trace_ids,
             search_range_max, search_limit_max, spans_per_spanset_max, tag_values_bytes_max, tag_names_max, metrics_series_max,
             exemplars_max
         }
@@ -377,14 +386,18 @@ impl Limits {
         problems.not_zero("attribute_key_bytes_max", self.attribute_key_bytes_max.0);
         problems.not_zero("tag_values_bytes_max", self.tag_values_bytes_max.0);
         problems.at_least("query_time_max", self.query_time_max, Period::millis(10));
-        problems.at_least("query_bytes_max", self.query_bytes_max, ByteSize::mib(1));
+        problems.at_least(
+            "query_bytes_max",
+            self.query_bytes_max.unwrap_or(QUERY_BYTES_LEAST),
+            ByteSize::mib(1),
+        );
         problems.at_least("query_memory_max", self.query_memory_max, ByteSize::mib(1));
         problems.at_least("queries_memory_max", self.queries_memory_max, ByteSize::mib(1));
         problems.not_zero("trace_spans_max", self.trace_spans_max);
         problems.not_zero("live_traces_max", self.live_traces_max);
         problems.not_zero("attributes_max", self.attributes_max);
         problems.not_zero("queries_concurrent_max", self.queries_concurrent_max);
-        problems.not_zero("query_spans_max", self.query_spans_max);
+        problems.not_zero("query_spans_max", self.query_spans_max.unwrap_or(QUERY_SPANS_LEAST));
         problems.not_zero("query_join_steps_max", self.query_join_steps_max);
         problems.not_zero("query_samples_max", self.query_samples_max);
         problems.not_zero("search_limit_max", self.search_limit_max);

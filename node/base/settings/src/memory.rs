@@ -175,6 +175,19 @@ impl Budgets {
         }
     }
 
+    /// The budgets of a scanner. It has neither live spans nor merges, so queries and their caches get that memory.
+    pub fn of_scanner(settings: &NodeSettings, available: ByteSize) -> Self {
+        let (node, memory) = (Self::of(settings, available), &settings.memory);
+        let above = available.0.saturating_sub(PROCESS_BYTES.0);
+        let share = |percent: u64, least: ByteSize| whole_mib(above / 100 * percent).max(least);
+        Self {
+            block_cache: memory.block_cache.unwrap_or(share(15, node.block_cache)),
+            column_cache: memory.column_cache.unwrap_or(share(35, node.column_cache)),
+            queries: memory.queries.unwrap_or(share(25, node.queries)),
+            ..node
+        }
+    }
+
     /// The effective settings, with these budgets filled in.
     pub fn written_into(&self, settings: &NodeSettings) -> NodeSettings {
         let mut settings = settings.clone();

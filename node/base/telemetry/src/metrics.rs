@@ -169,6 +169,8 @@ pub struct Metrics {
     pub live_scans_for_others: Count,
     /// Bytes of the requests and results of live scans, counted by the coordinating node.
     pub live_scan_bytes: Count,
+    /// Bytes of the scans that this node has sent to scanners, and of their results.
+    pub scanner_bytes: Count,
     /// Bytes of log entries that queries copied from other nodes.
     pub mirrored_bytes: Count,
 }
@@ -246,6 +248,7 @@ impl Metrics {
             row_groups_for_others: registry.add("row_groups_for_others", "Row groups scanned for queries that other nodes coordinate"),
             live_scans_for_others: registry.add("live_scans_for_others", "Scans of live spans for queries that other nodes coordinate"),
             live_scan_bytes: registry.add("live_scan_bytes", "Bytes of requests to, and results from, nodes that scanned their live spans for queries here"),
+            scanner_bytes: registry.add("scanner_bytes", "Bytes of requests to, and results from, scanners"),
             mirrored_bytes: registry.add("mirrored_bytes", "Bytes of live spans copied from other nodes for queries here"),
             acknowledged: Acknowledged::default(),
             ingest_stats: IngestStats::default(),

@@ -33,6 +33,8 @@ impl Cli {
 pub enum Command {
     /// Run a node, as a single-node cluster or as a member of a larger one.
     Serve(ServeArgs),
+    /// Run a scanner: a stateless process that scans blocks for the queries of a cluster.
+    Scanner(super::scanner::ScannerArgs),
     /// Send generated traces to an OTLP receiver and measure it.
     Load(super::load::LoadArgs),
     /// Query a node for traces, spans or metrics, and print the answer.
@@ -156,6 +158,15 @@ pub enum LogForm {
     Json,
 }
 
+impl From<LogForm> for LogFormat {
+    fn from(form: LogForm) -> Self {
+        match form {
+            LogForm::Text => Self::Text,
+            LogForm::Json => Self::Json,
+        }
+    }
+}
+
 impl ServeArgs {
     /// The settings file, or the defaults, with the command line's overrides applied; the result is validated.
     pub fn settings(&self) -> Result<NodeSettings, SettingsError> {
@@ -217,10 +228,7 @@ impl ServeArgs {
         cluster.advertise = self.advertise.clone().or(cluster.advertise.take());
         cluster.name = self.node_name.clone().or(cluster.name.take());
         if let Some(form) = self.log_format {
-            settings.log.format = match form {
-                LogForm::Text => LogFormat::Text,
-                LogForm::Json => LogFormat::Json,
-            };
+            settings.log.format = form.into();
         }
         if let Some(level) = &self.log_level {
             settings.log.level.clone_from(level);

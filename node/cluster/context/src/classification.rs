@@ -43,7 +43,12 @@ pub fn tenant_rules(limits: Arc<ArcSwap<LimitSettings>>) -> TenantRules {
 pub fn shared_rules(limits: &LimitSettings, tenants: &[TenantId]) -> TenantRules {
     let mut sections = tenants.iter().map(|tenant| limits.classification(tenant.as_str()));
     let shared = sections.next().filter(|first| sections.all(|other| other == *first));
-    let rules = Rules::new(&overrides(shared.unwrap_or(&limits.defaults.classification)));
+    fixed_rules(shared.unwrap_or(&limits.defaults.classification))
+}
+
+/// The rules of one section, for every tenant.
+pub fn fixed_rules(section: &Classification) -> TenantRules {
+    let rules = Rules::new(&overrides(section));
     TenantRules::new(move |_| rules.clone())
 }
 

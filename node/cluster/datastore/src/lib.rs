@@ -24,6 +24,7 @@
 //! | detection of lasting refusals | their notices | open | stop token |
 //! | departure of tenants ([`write::tenants`]) | their notice | open, with multitenancy | stop token |
 //! | peer listener, one per connection | sockets | open, with peers | close |
+//! | greetings to a scanner, in the task of its connection | its place in the pool | it connects | it stops answering; close |
 //! | eviction of idle mirrors and quorum probes of [`read::live_tails`] | nothing | open, with peers | stop token |
 //! | preparation of the corrections for split traces (`read::corrections`) | nothing | open | stop token |
 //! | memory monitor of the process ([`process::memory`]) | nothing | open | stop token |
@@ -51,6 +52,7 @@ mod memory_gauges;
 pub mod platform;
 mod read;
 mod retention_rules;
+pub mod scanner;
 mod storage;
 mod write;
 

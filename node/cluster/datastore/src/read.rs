@@ -2,6 +2,7 @@
 //! results.
 
 mod answers;
+mod capacity;
 mod compare;
 mod corrections;
 mod counts;
@@ -19,9 +20,12 @@ pub(crate) mod reader;
 mod rule_host;
 pub(crate) mod scan_peers;
 mod scan_service;
+pub(crate) mod scanner_messages;
+mod scanners;
 mod snapshots;
 mod survey;
 mod tags;
+pub(crate) mod tenant_memory;
 mod trace_assembly;
 mod trace_lookup;
 pub(crate) mod usage;
@@ -85,6 +89,7 @@ impl ReadPath {
             Arc::clone(router),
             storage,
         ));
+        reader.register_pool_gauges();
         background.spawn(|stop| Arc::clone(&reader).prepare_corrections(stop));
         Self { tails, reader }
     }

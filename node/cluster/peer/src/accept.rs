@@ -6,7 +6,7 @@
 //! | one per connection | its socket | accept | peer closes; after stop, when its calls have ended |
 //!
 //! Invariants: nothing beyond the hello is read from a connection until its certificate, cluster and node id are
-//! verified; a refused connection is closed at once and logged.
+//! verified; a refused connection is closed at once and logged; no request is read from a scanner ([`super::scanners`]).
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -36,6 +36,7 @@ use super::codec::{Envelope, EnvelopeCodec, PartLimit, Raw};
 use super::frames;
 use super::hello::{self, ConnectionKind, Hello, HelloError};
 use super::multiplex::{self, Mode};
+use super::scanners::{self, ScannerLink};
 use super::stream_network::StreamListener;
 use super::{
     APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CALLEE_PING_AFTER, CONNECTION_WINDOW, Duplex, FRAME_BYTES_MAX,
@@ -65,6 +66,17 @@ pub trait RequestHandler: Send + Sync + 'static {
     ///
     /// Errors: a status that the caller's transport turns into a refusal.
     fn answer(&self, caller: Arc<Hello>, request: Bytes) -> BoxFuture<'static, Result<Bytes, Status>>;
+
+    /// The DNS name of scanners' certificates; `None` while this node takes no scanners.
+    fn scanner_name(&self) -> Option<String> {
+        None
+    }
+
+    /// Uses a scanner that has connected. The connection is closed when the future ends, and the future is dropped when the
+    /// connection ends.
+    fn use_scanner(&self, _link: ScannerLink) -> BoxFuture<'static, ()> {
+        std::future::ready(()).boxed()
+    }
 }
 
 /// The server side of the peer protocol, on one port.
@@ -143,6 +155,11 @@ impl PeerListener {
                 return;
             }
         };
+        if caller.kind == ConnectionKind::Scanner {
+            let using = scanners::use_connection(stream, caller.from.0, |link| self.handler.use_scanner(link));
+            stop.run_until_cancelled(using).await;
+            return;
+        }
         self.transport.address_book().observe(caller.from, &caller.address);
         let caller = Arc::new(caller);
         if caller.kind == ConnectionKind::Data {
@@ -216,11 +233,14 @@ impl PeerListener {
     }
 
     async fn handshake(&self, socket: Box<dyn Duplex>) -> Result<(Box<dyn Duplex>, Hello), HandshakeError> {
-        let mut stream: Box<dyn Duplex> = match &self.transport.inner.security {
-            Security::Plaintext => socket,
-            Security::Tls(tls) => tls.accept(socket).await?,
+        let (mut stream, role) = match &self.transport.inner.security {
+            Security::Plaintext => (socket, None),
+            Security::Tls(tls) => {
+                let (stream, role) = tls.accept(socket, self.handler.scanner_name().as_deref()).await?;
+                (stream, Some(role))
+            }
         };
-        let caller = hello::answer(&mut stream, self.transport.responder()).await?;
+        let caller = hello::answer(&mut stream, role, self.transport.responder()).await?;
         Ok((stream, caller))
     }
 

@@ -9,7 +9,7 @@
 //!
 //! Invariants: nothing beyond the hello is read from a caller that belongs to another cluster, that addresses another
 //! node id (as after a restart with an empty disk at the same address), or that is too old for the cluster's feature
-//! level or for this program. At most [`HELLO_BYTES_MAX`] bytes are read.
+//! level or for this program, or whose certificate is for another [`Role`]. At most [`HELLO_BYTES_MAX`] bytes are read.
 //!
 //! Out of scope: certificates ([`super::tls`]); membership, because the caller may have a newer view of the ring than
 //! this node.
@@ -17,7 +17,7 @@
 use std::io;
 use std::sync::Arc;
 
-use admin_protocol::feature_level::OLDEST_PEER;
+use admin_protocol::feature_level::{OLDEST_PEER, SCANNERS};
 use bytes::{Buf as _, BufMut as _};
 use model::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -41,6 +41,17 @@ pub enum ConnectionKind {
     Calls,
     /// Multiplexed writes, as a framed stream.
     Forwards,
+    /// A scanner offers its cores, and the callee sends the requests ([`super::scanners`]).
+    Scanner,
+}
+
+/// What a caller's certificate entitles it to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// Every kind of connection but [`ConnectionKind::Scanner`].
+    Node,
+    /// That kind alone.
+    Scanner,
 }
 
 /// The caller's handshake message.
@@ -92,6 +103,12 @@ pub enum HelloRefusal {
     /// The callee has not joined any cluster yet.
     #[error("the node has not joined a cluster yet")]
     NotJoined,
+    /// A scanner has called as a node, or a node as a scanner.
+    #[error("the caller's certificate is not for this kind of connection: nodes and scanners have different ones")]
+    OtherRole,
+    /// A scanner has called a cluster below [`SCANNERS`].
+    #[error("the cluster accepts scanners once its upgrade is finalized (docs/operate/upgrades.md)")]
+    NotFinalized,
 }
 
 impl HelloRefusal {
@@ -102,6 +119,8 @@ impl HelloRefusal {
             Self::TooOld { .. } | Self::Unsupported => 3,
             Self::NotUnderstood => 4,
             Self::NotJoined => 5,
+            Self::OtherRole => 6,
+            Self::NotFinalized => 7,
         }
     }
 }
@@ -126,6 +145,7 @@ impl Hello {
             ConnectionKind::Appends => 3,
             ConnectionKind::Calls => 4,
             ConnectionKind::Forwards => 5,
+            ConnectionKind::Scanner => 6,
         });
         out.put_u128_le(self.cluster);
         out.put_u64_le(self.from.0);
@@ -151,6 +171,7 @@ impl Hello {
             3 => ConnectionKind::Appends,
             4 => ConnectionKind::Calls,
             5 => ConnectionKind::Forwards,
+            6 => ConnectionKind::Scanner,
             _ => return Err(HelloRefusal::NotUnderstood.into()),
         };
         let cluster = rest.get_u128_le();
@@ -174,8 +195,12 @@ impl Hello {
     }
 }
 
-/// Checks whether the callee `us` accepts the caller.
-pub(super) fn check_caller(hello: &Hello, us: HelloResponder) -> Result<(), HelloRefusal> {
+/// Checks whether the callee `us` accepts the caller, whose `role` is `None` without TLS.
+fn check_caller(hello: &Hello, role: Option<Role>, us: HelloResponder) -> Result<(), HelloRefusal> {
+    let is_scanner = hello.kind == ConnectionKind::Scanner;
+    if role.is_some_and(|role| (role == Role::Scanner) != is_scanner) {
+        return Err(HelloRefusal::OtherRole);
+    }
     if hello.to.0 != 0 && hello.to != us.node {
         return Err(HelloRefusal::OtherNode { node: us.node });
     }
@@ -194,17 +219,21 @@ pub(super) fn check_caller(hello: &Hello, us: HelloResponder) -> Result<(), Hell
             level: us.feature_level,
         });
     }
+    if is_scanner && us.feature_level < SCANNERS {
+        return Err(HelloRefusal::NotFinalized);
+    }
     Ok(())
 }
 
 /// The callee's side of the handshake: reads the caller's hello and answers. After a refusal nothing more must be read.
 pub(super) async fn answer(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    role: Option<Role>,
     us: HelloResponder,
 ) -> Result<Hello, HelloError> {
     let hello = Hello::read(stream).await;
     let verdict = match &hello {
-        Ok(hello) => check_caller(hello, us).err(),
+        Ok(hello) => check_caller(hello, role, us).err(),
         Err(HelloError::Refused(refusal)) => Some(*refusal),
         Err(HelloError::Io(_)) => return hello,
     };
@@ -265,6 +294,8 @@ pub(super) async fn call(
             return Err(HelloRefusal::TooOld { level }.into());
         }
         5 => return Err(HelloRefusal::NotJoined.into()),
+        6 => return Err(HelloRefusal::OtherRole.into()),
+        7 => return Err(HelloRefusal::NotFinalized.into()),
         _ => return Err(HelloRefusal::NotUnderstood.into()),
     }
     if hello.to.0 != 0 && hello.to != responder.node {
@@ -304,7 +335,7 @@ mod tests {
 
     async fn handshake(hello: &Hello, us: HelloResponder) -> (Result<HelloResponder, String>, Result<Hello, String>) {
         let (mut caller, mut responder) = tokio::io::duplex(4096);
-        let (called, accepted) = tokio::join!(call(&mut caller, hello), answer(&mut responder, us));
+        let (called, accepted) = tokio::join!(call(&mut caller, hello), answer(&mut responder, None, us));
         (called.map_err(|e| e.to_string()), accepted.map_err(|e| e.to_string()))
     }
 
@@ -342,6 +373,29 @@ mod tests {
         assert_eq!(accepted, Err(format!("refused: {}", HelloRefusal::Unsupported)));
     }
 
+    #[test]
+    fn a_scanner_may_open_only_its_own_kind_of_connection_and_only_after_the_upgrade() {
+        use ConnectionKind::{Appends, Calls, Data, Forwards, Scanner};
+        let of = |kind| Hello { kind, ..hello(0, 0, 5) };
+        for kind in [Data, Appends, Calls, Forwards] {
+            assert_eq!(check_caller(&of(kind), Some(Role::Node), US), Ok(()));
+            assert_eq!(
+                check_caller(&of(kind), Some(Role::Scanner), US),
+                Err(HelloRefusal::OtherRole)
+            );
+        }
+        assert_eq!(check_caller(&of(Scanner), Some(Role::Scanner), US), Ok(()));
+        assert_eq!(
+            check_caller(&of(Scanner), Some(Role::Node), US),
+            Err(HelloRefusal::OtherRole)
+        );
+        let upgrading = HelloResponder { feature_level: 4, ..US };
+        assert_eq!(
+            check_caller(&of(Scanner), None, upgrading),
+            Err(HelloRefusal::NotFinalized)
+        );
+    }
+
     #[tokio::test]
     async fn a_malformed_hello_is_refused_without_further_reads() {
         let longest = Hello {
@@ -356,7 +410,7 @@ mod tests {
         for malformed in [too_long, http] {
             let (mut caller, mut responder) = tokio::io::duplex(4096);
             caller.write_all(&malformed).await.unwrap();
-            let accepted = answer(&mut responder, US).await;
+            let accepted = answer(&mut responder, None, US).await;
             assert!(matches!(
                 accepted,
                 Err(HelloError::Refused(HelloRefusal::NotUnderstood))

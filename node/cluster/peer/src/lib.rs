@@ -10,6 +10,7 @@
 //!   forwards  writes for all shards, compressed ([`multiplex`]); large ones on a second          │
 //!   appends   entries, a connection for each group                                               │
 //!   data      Call: snapshots; Ask: all other requests ([`request`])                             └► gRPC
+//!   scanner   opened by a scanner; the node sends the requests ([`scanners`])
 //! ```
 //!
 //! Invariants:
@@ -33,6 +34,7 @@ mod frames;
 pub mod hello;
 pub mod multiplex;
 pub mod request;
+pub mod scanners;
 pub mod stream_network;
 #[cfg(test)]
 mod tests;

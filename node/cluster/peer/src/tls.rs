@@ -1,5 +1,6 @@
 //! Mutual TLS (mTLS) between nodes: TLS 1.3, both sides present a certificate, and it must be for the name that all
-//! peers share.
+//! peers share. A scanner presents one for a name of its own, which gives it the [`Role`] of a scanner on the peer port, and
+//! nothing on the admin port.
 //!
 //! Invariants: a certificate from an unknown authority, or for another name, is refused before any byte of
 //! [`super::hello`] is read. A reload does not affect open connections.
@@ -7,15 +8,16 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, ServerConfig};
 use settings::PeerTlsSettings;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::Duplex;
+use super::hello::Role;
 use net::certificates::expiry::{CertificateFile, Usage};
-use net::certificates::{FromFiles, TlsError, authorities, identity};
+use net::certificates::{FromFiles, TlsError, authorities, certificates, identity};
 
 /// The ALPN protocol id, which keeps other TLS clients out.
 const ALPN: &[u8] = b"vivace-peer/1";
@@ -104,32 +106,53 @@ impl PeerTls {
     /// certificates of the same authority are refused.
     pub async fn accept_admin(&self, socket: impl Duplex + 'static) -> Result<Box<dyn Duplex>, TlsError> {
         let config = Arc::clone(&self.loaded.current().value.admin);
-        self.accept_as(config, socket).await
+        Ok(self.accept_as(config, socket, None).await?.0)
     }
 
-    pub(super) async fn accept(&self, socket: Box<dyn Duplex>) -> Result<Box<dyn Duplex>, TlsError> {
+    /// Accepts a node, or a scanner whose certificate is for `scanner_name`.
+    pub(super) async fn accept(
+        &self,
+        socket: Box<dyn Duplex>,
+        scanner_name: Option<&str>,
+    ) -> Result<(Box<dyn Duplex>, Role), TlsError> {
         let config = Arc::clone(&self.loaded.current().value.server);
-        self.accept_as(config, socket).await
+        self.accept_as(config, socket, scanner_name).await
     }
 
     async fn accept_as(
         &self,
         config: Arc<ServerConfig>,
         socket: impl Duplex + 'static,
-    ) -> Result<Box<dyn Duplex>, TlsError> {
+        scanner_name: Option<&str>,
+    ) -> Result<(Box<dyn Duplex>, Role), TlsError> {
         let stream = TlsAcceptor::from(config).accept(socket).await;
         let stream = stream.map_err(TlsError::Handshake)?;
         // The verifier checks a client certificate's issuer, not its name.
-        let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let is_peer = certificates.first().is_some_and(|leaf| {
-            webpki::EndEntityCert::try_from(leaf)
-                .is_ok_and(|leaf| leaf.verify_is_valid_for_subject_name(&self.name).is_ok())
-        });
-        if !is_peer {
-            return Err(TlsError::OtherName(self.settings.peer_name.clone()));
-        }
-        Ok(Box::new(stream))
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let is_for = |name: &str| leaf.is_some_and(|leaf| covers(leaf, name));
+        let peer_name = &self.settings.peer_name;
+        let role = match scanner_name {
+            _ if is_for(peer_name) => Role::Node,
+            Some(name) if is_for(name) => Role::Scanner,
+            Some(name) => return Err(TlsError::OtherName(format!("{peer_name}, nor for {name}"))),
+            None => return Err(TlsError::OtherName(peer_name.clone())),
+        };
+        Ok((Box::new(stream), role))
     }
+
+    /// Whether the certificate in effect has the rights of a node.
+    pub fn is_of_node(&self) -> bool {
+        let chain = certificates(&self.settings.certificate_file, &self.loaded.current().files[0]);
+        let chain = chain.unwrap_or_default();
+        chain.first().is_some_and(|leaf| covers(leaf, &self.settings.peer_name))
+    }
+}
+
+fn covers(leaf: &CertificateDer<'_>, name: &str) -> bool {
+    let (Ok(leaf), Ok(name)) = (webpki::EndEntityCert::try_from(leaf), ServerName::try_from(name)) else {
+        return false;
+    };
+    leaf.verify_is_valid_for_subject_name(&name).is_ok()
 }
 
 /// The TLS files, in the order that [`build`] expects.

@@ -23,11 +23,16 @@ use crate::limits;
 /// Rows between two checks of the budget: about 10 µs of work.
 pub const BATCH: usize = 4096;
 const UNPRICED_MAX: usize = 10;
+/// The most that the sampling weights of one query may add up to, in fixed point: 2^49 spans. Every count is a part of that sum,
+/// so none overflows. The other half of 64 bits is for unsampled spans, of which no time limit allows as many.
+const WEIGHT_MAX: u64 = 1 << 63;
 
 /// Limits, usage counters and the cancel flag of one query. Clones share all three.
 #[derive(Clone, Debug)]
 pub struct Budget {
     limits: Limits,
+    /// The limits on bytes and spans in all processes together; see [`Budget::extended_to`].
+    totals: ScanLimits,
     spent: Arc<Spent>,
     pause: Option<Pause>,
     tenant: Option<model::TenantId>,
@@ -40,6 +45,8 @@ pub struct Budget {
 struct Spent {
     spans: AtomicU64,
     bytes: AtomicU64,
+    cpu_nanos: AtomicU64,
+    weight: AtomicU64,
     held: AtomicU64,
     held_most: AtomicU64,
     cancelled: AtomicBool,
@@ -74,8 +81,7 @@ impl fmt::Debug for Pause {
 /// The limits of a [`Budget`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Spans scanned, counted once per chunk and filter stage. Fits in 32 bits, so that sums of span weights cannot
-    /// overflow.
+    /// Spans scanned, counted once per chunk and filter stage.
     pub spans_max: u64,
     /// Bytes read by storage.
     pub bytes_max: u64,
@@ -88,6 +94,13 @@ pub struct Limits {
     pub samples_max: u64,
     /// Series of a metrics query before second stages.
     pub series_max: usize,
+}
+
+/// How much a query may scan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScanLimits {
+    pub bytes_max: u64,
+    pub spans_max: u64,
 }
 
 impl Default for Limits {
@@ -223,6 +236,10 @@ impl Budget {
         spent.shared = shared;
         Budget {
             limits,
+            totals: ScanLimits {
+                bytes_max: limits.bytes_max,
+                spans_max: limits.spans_max,
+            },
             spent: Arc::new(spent),
             pause: None,
             tenant: None,
@@ -234,7 +251,18 @@ impl Budget {
 
     /// A budget with the same limits and memory pools, of which nothing is spent.
     pub fn afresh(&self) -> Budget {
-        Budget::sharing(self.limits, self.spent.shared.clone()).with_rules(self.rules.clone())
+        let fresh = Budget::sharing(self.limits, self.spent.shared.clone());
+        fresh.extended_to(self.totals).with_rules(self.rules.clone())
+    }
+
+    /// This budget with at least these limits, for a query that many cores serve. [`Budget::limits`] stays as it is, because
+    /// it also sizes the steps that run on one node, such as samples and corrections.
+    pub fn extended_to(self, wanted: ScanLimits) -> Budget {
+        let totals = ScanLimits {
+            bytes_max: wanted.bytes_max.max(self.totals.bytes_max),
+            spans_max: wanted.spans_max.max(self.totals.spans_max),
+        };
+        Budget { totals, ..self }
     }
 
     /// A handle to this budget for one thread, which calls `pause` at every check.
@@ -295,6 +323,29 @@ impl Budget {
         &self.limits
     }
 
+    /// The limits on bytes and spans at which the query fails.
+    pub fn scan_limits(&self) -> ScanLimits {
+        self.totals
+    }
+
+    /// The limits for a part of this query that another process runs now.
+    pub fn limits_left(&self) -> Limits {
+        Limits {
+            bytes_max: self.totals.bytes_max.saturating_sub(self.bytes_spent()),
+            spans_max: self.totals.spans_max.saturating_sub(self.spans_spent()),
+            ..self.limits
+        }
+    }
+
+    /// Counts time for which a thread of the query has had a CPU, in any process. It has no limit.
+    pub fn count_cpu(&self, nanos: u64) {
+        self.spent.cpu_nanos.fetch_add(nanos, Ordering::Relaxed);
+    }
+
+    pub fn cpu_nanos(&self) -> u64 {
+        self.spent.cpu_nanos.load(Ordering::Relaxed)
+    }
+
     /// Makes every further budget check fail with [`Error::Cancelled`].
     pub fn cancel(&self) {
         self.spent.cancelled.store(true, Ordering::Relaxed);
@@ -320,10 +371,25 @@ impl Budget {
         spend(
             &self.spent.spans,
             count as u64,
-            self.limits.spans_max,
+            self.totals.spans_max,
             "spans",
             "query_spans_max",
         )
+    }
+
+    /// Counts the fixed-point weights of sampled spans, or of a partial result, before they are added to the query's counts.
+    pub fn spend_weight(&self, weight: u128) -> Result<()> {
+        let add = |spent: u64| {
+            u64::try_from(u128::from(spent) + weight)
+                .ok()
+                .filter(|sum| *sum <= WEIGHT_MAX)
+        };
+        let added = self.spent.weight.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        added.map(drop).map_err(|_| Error::Exhausted {
+            what: "spans, after their sampling rates are applied",
+            limit: WEIGHT_MAX / model::weight::ONE,
+            name: "the range of counts",
+        })
     }
 
     /// Counts bytes read.
@@ -332,7 +398,7 @@ impl Budget {
         spend(
             &self.spent.bytes,
             if self.counts_bytes { count as u64 } else { 0 },
-            self.limits.bytes_max,
+            self.totals.bytes_max,
             "bytes read",
             "query_bytes_max",
         )
@@ -427,8 +493,8 @@ impl Budget {
     /// Fails if a query is expected to need a tenth more `bytes` or `spans` than it may.
     pub fn foresee(&self, bytes: u64, spans: u64) -> Result<()> {
         for (expected, limit, what, name) in [
-            (bytes, self.limits.bytes_max, "bytes read", "query_bytes_max"),
-            (spans, self.limits.spans_max, "spans", "query_spans_max"),
+            (bytes, self.totals.bytes_max, "bytes read", "query_bytes_max"),
+            (spans, self.totals.spans_max, "spans", "query_spans_max"),
         ] {
             if expected - expected / 11 > limit {
                 return Err(Error::Foreseen {
@@ -447,7 +513,7 @@ impl Budget {
     pub fn foresee_bytes(&self, done: u64, all: u64) -> Result<()> {
         let expected = u128::from(self.bytes_spent()) * u128::from(all) / u128::from(done.max(1));
         match u64::try_from(expected).unwrap_or(u64::MAX) {
-            expected if expected / 2 > self.limits.bytes_max => self.foresee(expected, 0),
+            expected if expected / 2 > self.totals.bytes_max => self.foresee(expected, 0),
             _ => Ok(()),
         }
     }

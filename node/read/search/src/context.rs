@@ -11,6 +11,7 @@ use shard::read::blocks::Blocks;
 use crate::caches::Caches;
 use crate::chunk::row_group::FetchContext;
 use crate::distributed::remote_scan::RemoteScanners;
+use crate::distributed::scanner_pool::PoolUse;
 use crate::execute::fair_scheduler::FairScheduler;
 
 /// Limits and shared resources of one query.
@@ -25,13 +26,18 @@ pub struct QueryContext {
     /// Maximum number of threads of the query, including those that wait for the object store.
     pub threads: usize,
     pub budget: Budget,
-    /// Other nodes that can scan blocks. `None`: scan locally only.
+    /// Other nodes and scanners that can scan blocks. `None`: scan locally only.
     pub scanners: Option<Arc<dyn RemoteScanners>>,
     /// The view through which every chunk is read. `None`: the reader sees all spans.
     pub view: Option<Arc<View>>,
 }
 
 impl QueryContext {
+    /// The query's use of the scanners. The node's own work, which has an account, neither waits for them nor starts any.
+    pub(crate) fn pool(&self) -> Option<&PoolUse> {
+        self.scanners.as_ref()?.pool().filter(|_| self.cpu_account.is_none())
+    }
+
     pub(crate) fn account_for<'a>(&'a self, tenant: &'a TenantId) -> &'a TenantId {
         self.cpu_account.as_ref().unwrap_or(tenant)
     }

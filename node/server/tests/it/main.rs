@@ -68,6 +68,7 @@ mod resharding;
 mod restore;
 mod revision;
 mod sampling_rates;
+mod scanners;
 mod shown_and_found;
 mod sign_in;
 mod single_node;

@@ -14,7 +14,7 @@ const TRACES: u64 = 300;
 const PAGE: &str = include_str!("../../../../docs/query/sql.md");
 
 /// A request of the front, its call, and the cart's server span, which shares the id of the call in every tenth trace.
-fn spans_of(trace: u64, now: u64) -> [Value; 3] {
+pub(crate) fn spans_of(trace: u64, now: u64) -> [Value; 3] {
     let ids = |trace: u64, id: u64| json!({"traceId": format!("{trace:032x}"), "spanId": format!("{id:016x}")});
     let span = |id: u64, parent: u64, name: &str, kind: u8, more: Value| {
         let start = now - 7_000 * SECOND + trace * 20 * SECOND + u64::from(kind);
@@ -104,7 +104,7 @@ async fn every_span_that_is_not_erased_is_exported_once() {
 }
 
 /// The rows of all files as text.
-fn exported_rows(folder: &Path) -> Vec<String> {
+pub(crate) fn exported_rows(folder: &Path) -> Vec<String> {
     let paths = std::fs::read_dir(folder.join("spans"))
         .unwrap()
         .map(|entry| entry.unwrap().path());

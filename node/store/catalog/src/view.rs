@@ -236,6 +236,32 @@ impl CatalogView {
         part
     }
 
+    /// Encodes some blocks and their objects for a process that only scans them; [`super::Catalog::decode`] reads that. The
+    /// lists of split traces are left out, because they may be long.
+    pub fn encode_for_scan(&self, blocks: impl IntoIterator<Item = BlockId>) -> Vec<u8> {
+        let records = blocks.into_iter().filter_map(|id| self.block(id)).map(|record| {
+            Arc::new(BlockRecord {
+                split_traces: SplitTraces::All,
+                ..BlockRecord::clone(record)
+            })
+        });
+        super::encoding::encode_view(&self.only(&Vec::from_iter(records)))
+    }
+
+    /// A view of the blocks of all `parts`, and of their objects.
+    pub fn union<'a>(parts: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut whole = Self::default();
+        for part in parts {
+            for record in part.blocks() {
+                if whole.block(record.id).is_none() {
+                    whole.add_object(Arc::clone(&part.objects[&record.object].record));
+                    whole.add(Arc::clone(record));
+                }
+            }
+        }
+        whole
+    }
+
     /// The part that holds in a copy of the live objects: the blocks and the tombstones.
     pub fn for_copy(&self) -> Self {
         Self {

@@ -50,6 +50,8 @@ seeded_bugs! {
     SnapshotForEachStep = "snapshot-for-each-step",
     /// A node scans its tail for another node's query without checking that it still leads.
     DeposedLeaderScans = "deposed-leader-scans",
+    /// The row groups of a scanner that has died or stalled count as scanned.
+    LosesFailedScan = "loses-failed-scan",
     /// A node that restarts with an empty disk keeps its old id.
     ReusedNodeId = "reused-node-id",
     /// The log purges a range once its block is built, before the catalog names it.

@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::{COMMAND_PATH, Command, STATUS_PATH};
+use admin_protocol::{COMMAND_PATH, Command, SCANNERS_PATH, STATUS_PATH};
 use bytes::Bytes;
 use http::header::ORIGIN;
 use http::{Method, Request, Response, StatusCode};
@@ -104,6 +104,10 @@ async fn handle(admin: &Admin, request: Request<Incoming>) -> Response<Full<Byte
         (STATUS_PATH, &Method::GET) => {
             let status = serde_json::to_string(&admin.status(head.uri.query()).await);
             response(StatusCode::OK, JSON, status.expect("a status has only strings as keys"))
+        }
+        (SCANNERS_PATH, &Method::GET) => {
+            let view = serde_json::to_string(&admin.reader.scanners_view().unwrap_or_default());
+            response(StatusCode::OK, JSON, view.expect("the view has only numbers"))
         }
         ("/admin/v1/join", &Method::GET) => match admin.join_settings() {
             Ok(settings) => text_response(StatusCode::OK, settings),

@@ -67,7 +67,7 @@ impl Admin {
             retention: overdue::view(context, &self.ring),
             usage,
             view: Some(ring),
-            scanners: None,
+            scanners: self.reader.scanners_view(),
             signals: Some(self.signals()),
             span_metrics: context.span_counters.is_used().then(|| self.remote_write.status()),
             limits: Some(limits),

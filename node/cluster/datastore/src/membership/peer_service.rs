@@ -6,7 +6,7 @@ use bytes::Bytes;
 use consensus::ConsensusError;
 use consensus::ring::{NodeRecord, NodeState, RingCommand};
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use model::{LogIndex, NodeId};
 use parking_lot::RwLock;
 use shard::jobs::{LeaseRequest, Worker};
@@ -28,6 +28,7 @@ use peer::PeerTransport;
 use peer::accept::RequestHandler;
 use peer::hello::Hello;
 use peer::request::{PeerRequest, PeerResponse};
+use peer::scanners::ScannerLink;
 use process::cpu::run_on;
 
 /// The components behind the peer service; empty while the node is being built.
@@ -68,6 +69,10 @@ impl PeerService {
         *self.admin.write() = Arc::downgrade(admin);
     }
 
+    fn reader(&self) -> Option<Arc<Reader>> {
+        Some(Arc::clone(&self.parts.read().as_ref()?.shards.as_ref()?.reader))
+    }
+
     /// Stops serving requests.
     pub(crate) fn close(&self) {
         *self.worker.write() = None;
@@ -95,6 +100,16 @@ impl RequestHandler for PeerService {
             Ok(response.encode())
         }
         .boxed()
+    }
+
+    fn scanner_name(&self) -> Option<String> {
+        Some(self.reader()?.node_context.scanners.load().certificate_name.clone())
+    }
+
+    fn use_scanner(&self, link: ScannerLink) -> BoxFuture<'static, ()> {
+        // A scanner that comes before the shards are open dials again.
+        let using = self.reader().map(|reader| reader.use_scanner(link));
+        OptionFuture::from(using).map(drop).boxed()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Runs an export ([`search::queries::export`]) on this node alone, over one snapshot.
+//! Runs an export ([`search::queries::export`]) over one snapshot, on this node and the scanners.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use query::reason::Reason;
 use query::source::TimeRange;
 use tokio::sync::mpsc::Sender;
 
-use super::reader::Reader;
+use super::reader::{Helpers, Reader};
 
 /// A client that reads nothing for this long loses its export, which holds a snapshot and a place in the queue.
 const STALL_MAX: Duration = Duration::from_secs(120);
@@ -62,7 +62,8 @@ impl Reader {
             bytes_max: u64::MAX,
             ..query.limits
         };
-        let (context, _cancel) = self.context(std::slice::from_ref(&query.tenant), query.view, limits);
+        let tenants = std::slice::from_ref(&query.tenant);
+        let (context, _cancel) = self.distributed_context(tenants, query.view, limits, (Helpers::Scanners, None));
         let snapshot = self
             .mirrored_snapshot(&query.tenant, query.consistency, &context)
             .await?;

@@ -5,8 +5,8 @@
 //!
 //! Traces are looked up by [`super::trace_lookup`], tags by [`super::tags`].
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Weak};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_protocol::arrivals::Arrivals;
@@ -16,12 +16,12 @@ use lifecycle::trial::Trial;
 use lifecycle::{ErasureStatus, Erasures};
 use model::Clock as _;
 use model::TenantId;
-use parking_lot::Mutex;
 use query::answer::Order;
 use query::budget::{Budget, Limits, SharedMemory};
 use search::caches::Caches;
 use search::context::QueryContext;
 use search::distributed::remote_plan::RemotePlan;
+use search::distributed::scanner_pool::{PoolRules, PoolUse, ScannerPool};
 use search::execute::fair_scheduler::{Background, FairScheduler};
 use search::queries::search::RankedPage;
 use search::snapshot::Snapshot;
@@ -30,11 +30,14 @@ use shard::read::blocks::Blocks;
 use tokio::sync::mpsc::Sender;
 
 use super::answers::{MetricsWatcher, SearchWatcher, finish};
+use super::capacity;
 use super::incidents::unavailable;
 use super::links;
 use super::live_tails::LiveTails;
 use super::query_snapshot::{QuerySnapshot, Steps};
-use super::scan_peers::{PeerBackoff, ScanPeers};
+use super::scan_peers::{self, PeerBackoff, ScanPeers};
+use super::scanner_messages::TenantShare;
+use super::tenant_memory::TenantMemory;
 use super::usage::Usage;
 use crate::membership::ring::RingClient;
 use crate::storage::Storage;
@@ -53,9 +56,7 @@ use peer::PeerTransport;
 use process::cores;
 
 /// Threads of one query, most of which wait for the object store.
-const THREADS_MAX: usize = 32;
-/// Unused memory pools of tenants are dropped when there are this many.
-const TENANT_POOLS_MAX: usize = 1_000;
+pub(crate) const THREADS_MAX: usize = 32;
 
 pub(crate) struct Reader {
     pub(crate) ring: Arc<RingClient>,
@@ -67,7 +68,8 @@ pub(crate) struct Reader {
     pub(crate) scheduler: Arc<FairScheduler>,
     /// The memory pool shared by all queries.
     pub(crate) memory: Arc<SharedMemory>,
-    tenant_pools: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
+    tenant_memory: TenantMemory,
+    pub(super) pool: Arc<ScannerPool>,
     pub(crate) node_context: NodeContext,
     /// `None` on a standalone node.
     pub(super) peers: Option<PeerTransport>,
@@ -78,8 +80,16 @@ pub(crate) struct Reader {
     pub(super) retentions: Arc<EnforcedRetentions>,
 }
 
+/// The other processes that may scan blocks for a query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Helpers {
+    All,
+    /// For suggestions and exports, which are not worth the CPU of further nodes.
+    Scanners,
+}
+
 /// Cancels a query's threads when its future is dropped.
-pub(crate) struct CancelOnDrop(Budget);
+pub(crate) struct CancelOnDrop(pub(crate) Budget);
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
@@ -119,7 +129,8 @@ impl Reader {
                 node_context.budgets.queries.bytes(),
                 "memory.queries",
             )),
-            tenant_pools: Mutex::default(),
+            tenant_memory: TenantMemory::new(node_context.budgets.queries),
+            pool: Arc::default(),
             backoff: storage.stored.backoff.clone(),
             incidents: Monitor::new(
                 Files::new(stored.blocks.store().clone()),
@@ -140,7 +151,11 @@ impl Reader {
         limits: Limits,
     ) -> (QueryContext, CancelOnDrop) {
         let mut shared = vec![Arc::clone(&self.memory)];
-        shared.extend(tenants.iter().map(|tenant| self.tenant_memory(tenant)));
+        let of_tenant = |tenant| {
+            self.tenant_memory
+                .of(tenant, TenantShare::of(tenant, &self.node_context))
+        };
+        shared.extend(tenants.iter().map(of_tenant));
         let context = self.context_within(Budget::sharing(limits, shared), THREADS_MAX);
         let cancel = CancelOnDrop(context.budget.clone());
         (QueryContext { view, ..context }, cancel)
@@ -159,51 +174,53 @@ impl Reader {
         }
     }
 
-    /// [`Reader::context`] for a query whose blocks other nodes may scan. Each of them adds its share to the limits on
-    /// bytes and spans.
+    /// [`Reader::context`] for a query that has `query.metrics_timeout`, and whose blocks other nodes and scanners may scan.
     pub(super) fn shared_context(
         &self,
         tenants: &[TenantId],
         view: OptionalView,
-        mut limits: Limits,
+        limits: Limits,
     ) -> (QueryContext, CancelOnDrop) {
-        let ring = self.ring.ring_view();
-        let scan_peers = self.peers.clone().and_then(|peers| {
-            let clock = Arc::clone(&self.node_context.clock);
-            let share_delay = self.node_context.settings.query.share_after.duration();
-            ScanPeers::of(&ring, peers, clock, share_delay, self.backoff.clone())
-        });
-        if let Some(scan_peers) = &scan_peers {
-            limits = scan_peers.pooled(limits);
-        }
-        let (mut context, cancel) = self.context(tenants, view, limits);
-        context.scanners = scan_peers.map(|scan_peers| Arc::new(scan_peers) as _);
-        (context, cancel)
+        let timeout = self.node_context.settings.query.metrics_timeout.duration();
+        self.distributed_context(tenants, view, limits, (Helpers::All, Some(timeout)))
     }
 
-    /// The memory that all queries of a tenant share.
-    fn tenant_memory(&self, tenant: &TenantId) -> Arc<SharedMemory> {
-        let limit = self
+    /// [`Reader::context`] for a query whose blocks `helpers` may scan within `timeout`. Each node among them adds its share to
+    /// the limits on bytes and spans, and those that no setting names follow the [`capacity`].
+    pub(super) fn distributed_context(
+        &self,
+        tenants: &[TenantId],
+        view: OptionalView,
+        limits: Limits,
+        (helpers, timeout): (Helpers, Option<Duration>),
+    ) -> (QueryContext, CancelOnDrop) {
+        let written = self
             .node_context
             .limits
             .load()
-            .of(tenant.as_str())
-            .queries_memory_max
-            .bytes();
-        // With multitenancy, one tenant may use at most three quarters of the node's query memory.
-        let limit = match self.node_context.settings.tenancy.multitenancy_enabled {
-            true => limit.min(self.node_context.budgets.queries.bytes() / 4 * 3),
-            false => limit,
+            .of_query(tenants.iter().map(TenantId::as_str));
+        let time_max = timeout.map(|timeout| timeout.min(written.query_time_max.duration()));
+        let scanners = self.node_context.scanners.load();
+        let pool_cores = self.pool.size().1.max(scanners.cores_max as usize);
+        let rules = PoolRules {
+            share_after: self.node_context.settings.query.share_after.duration(),
+            spans_min: scanners.spans_min,
+            time_max,
         };
-        let mut tenant_pools = self.tenant_pools.lock();
-        if tenant_pools.len() >= TENANT_POOLS_MAX {
-            tenant_pools.retain(|_, memory| memory.strong_count() > 0);
-        }
-        let known = tenant_pools.get(tenant).and_then(Weak::upgrade);
-        let memory = known.unwrap_or_else(|| Arc::new(SharedMemory::new(limit, "queries_memory_max")));
-        memory.set_limit(limit);
-        tenant_pools.insert(tenant.clone(), Arc::downgrade(&memory));
-        memory
+        let scan_peers = self.peers.clone().and_then(|peers| {
+            let pool = (pool_cores > 0).then(|| PoolUse::new(Arc::clone(&self.pool), rules));
+            let (ring, clock) = (self.ring.ring_view(), Arc::clone(&self.node_context.clock));
+            let ring = (helpers == Helpers::All).then_some(&*ring);
+            ScanPeers::of(ring, pool, peers, clock, rules.share_after, self.backoff.clone())
+        });
+        let nodes = scan_peers.as_ref().map_or(1, ScanPeers::nodes);
+        let (mut context, cancel) = self.context(tenants, view, scan_peers::pooled(limits, nodes as u64));
+        // The ring does not know the cores of other nodes. Those of a cluster are usually alike.
+        let cores = nodes * self.scheduler.at_once() + pool_cores;
+        let wanted = capacity::scan_limits(&written, time_max.unwrap_or_default(), cores);
+        context.budget = context.budget.extended_to(wanted);
+        context.scanners = scan_peers.map(|scan_peers| Arc::new(scan_peers) as _);
+        (context, cancel)
     }
 
     async fn run_search(
@@ -212,7 +229,11 @@ impl Reader {
         mut query: SearchQuery,
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
-        let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), query.limits);
+        let helpers = (
+            Helpers::All,
+            Some(self.node_context.settings.query.search_timeout.duration()),
+        );
+        let (context, _cancel) = self.distributed_context(&query.tenants, query.view.clone(), query.limits, helpers);
         let (mut stats, mut outside) = (ScanStats::default(), vec![Vec::new(); query.tenants.len()]);
         let asked_window = query.plan.request().window;
         let cuts = Vec::from_iter(query.tenants.iter().map(|tenant| self.cut(tenant, asked_window)));

@@ -19,6 +19,7 @@ use model::{BlockId, Clock, NodeId};
 use parking_lot::Mutex;
 use query::budget::Limits;
 use search::distributed::remote_scan::RemoteScanners;
+use search::distributed::scanner_pool::PoolUse;
 
 use crate::membership::members::restarting_nodes;
 use crate::storage::peer_copies;
@@ -53,10 +54,10 @@ impl PeerBackoff {
     }
 }
 
-/// The nodes that share the work on one query.
+/// The nodes and scanners that share the work on one query.
 pub(crate) struct ScanPeers {
     me: NodeId,
-    /// Includes this node.
+    /// Includes this node, unless it drains. Empty for a query that only scanners help.
     nodes: Vec<NodeId>,
     peers: PeerTransport,
     clock: Arc<dyn Clock>,
@@ -64,6 +65,7 @@ pub(crate) struct ScanPeers {
     /// they save.
     share_delay: Duration,
     backoff: PeerBackoff,
+    pool: Option<PoolUse>,
 }
 
 impl std::fmt::Debug for ScanPeers {
@@ -73,26 +75,30 @@ impl std::fmt::Debug for ScanPeers {
 }
 
 impl ScanPeers {
-    /// The peers available now; `None` if there are none.
+    /// The `pool`, and the nodes of `view` that are available now; `None` if there is neither.
     pub(crate) fn of(
-        view: &RingView,
+        view: Option<&RingView>,
+        pool: Option<PoolUse>,
         peers: PeerTransport,
         clock: Arc<dyn Clock>,
         share_delay: Duration,
         backoff: PeerBackoff,
     ) -> Option<Self> {
         let me = peers.identity().node;
-        let (restarts, backed_off) = (restarting_nodes(view), backoff.backed_off(clock.monotonic()));
-        let is_available = |node: &NodeId| *node == me || !restarts.contains(node) && !backed_off.contains(node);
-        let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
-        let nodes: Vec<NodeId> = active.map(|node| node.id).filter(is_available).collect();
-        (nodes.iter().any(|node| *node != me)).then_some(Self {
+        let nodes = view.map_or_else(Vec::new, |view| {
+            let (restarts, backed_off) = (restarting_nodes(view), backoff.backed_off(clock.monotonic()));
+            let is_available = |node: &NodeId| *node == me || !restarts.contains(node) && !backed_off.contains(node);
+            let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
+            active.map(|node| node.id).filter(is_available).collect()
+        });
+        (pool.is_some() || nodes.iter().any(|node| *node != me)).then_some(Self {
             me,
             nodes,
             peers,
             clock,
             share_delay,
             backoff,
+            pool,
         })
     }
 
@@ -100,18 +106,18 @@ impl ScanPeers {
         peer_copies::writer(self.nodes.iter().copied(), block, self.clock.unix_nanos())
     }
 
-    /// The limits of a query that these nodes share, from those of one node.
-    pub(crate) fn pooled(&self, limits: Limits) -> Limits {
-        pooled(limits, self.nodes.len() as u64)
+    /// The number of nodes that scan.
+    pub(crate) fn nodes(&self) -> usize {
+        self.nodes.len().max(1)
     }
 }
 
-/// Memory is not pooled: every node has a budget of its own, and the coordinating node holds the whole result.
-fn pooled(limits: Limits, nodes: u64) -> Limits {
+/// The limits of a query that `nodes` share, from those of one node. Memory is not pooled: every node has a budget of its own, and
+/// the coordinating node holds the whole result.
+pub(super) fn pooled(limits: Limits, nodes: u64) -> Limits {
     Limits {
         bytes_max: limits.bytes_max.saturating_mul(nodes),
-        // Sums of span weights could overflow beyond 32 bits.
-        spans_max: (limits.spans_max.saturating_mul(nodes).min(u32::MAX.into())).max(limits.spans_max),
+        spans_max: limits.spans_max.saturating_mul(nodes),
         ..limits
     }
 }
@@ -125,6 +131,10 @@ fn home(nodes: &[NodeId], block: BlockId) -> Option<NodeId> {
 }
 
 impl RemoteScanners for ScanPeers {
+    fn pool(&self) -> Option<&PoolUse> {
+        self.pool.as_ref()
+    }
+
     fn share_delay(&self) -> BoxFuture<'static, ()> {
         match self.share_delay.is_zero() {
             // Even a sleep of zero waits for the runtime's next timer tick.
@@ -182,7 +192,7 @@ mod tests {
         };
         let [three, twelve] = [3, 12].map(|nodes| pooled(one, nodes));
         assert_eq!((three.bytes_max, three.spans_max), (300, 3_000_000_000));
-        assert_eq!((twelve.bytes_max, twelve.spans_max), (1_200, u32::MAX.into()));
+        assert_eq!((twelve.bytes_max, twelve.spans_max), (1_200, 12_000_000_000));
         assert_eq!(twelve.memory_max, one.memory_max);
     }
 

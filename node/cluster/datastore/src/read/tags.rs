@@ -13,13 +13,13 @@ use query::budget::Budget;
 use query::field::PRECEDENCE;
 use query::reason::Reason;
 use query::source::TimeRange;
-use query::tags::{TagFilter, TagNames, TagValues};
+use query::tags::{TagNames, TagValues};
 use search::context::QueryContext;
 use search::distributed::remote_plan::{RemotePlan, TagLookup};
 use search::execute::executor::ProgressObserver;
 use search::execute::scan::Scanned;
 
-use super::reader::Reader;
+use super::reader::{Helpers, Reader};
 use backend::api_error::ApiError;
 use backend::progress::OnProgress;
 use backend::querier::{ScanStats, TagsAnswer, TagsQuery, ValuesAnswer, ValuesQuery};
@@ -32,7 +32,8 @@ impl Reader {
     ) -> Result<TagsAnswer, ApiError> {
         let scopes: Vec<Scope> = query.scope.map_or(PRECEDENCE.to_vec(), |scope| vec![scope]);
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
-        let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
+        let helpers = (Helpers::Scanners, Some(query.time_max));
+        let (context, _cancel) = self.distributed_context(&query.tenants, query.view.clone(), query.limits, helpers);
         let shown = scopes.clone();
         let tags = Arc::new(Collected {
             sum: Mutex::new(TagNames::new(query.names_max)),
@@ -45,11 +46,10 @@ impl Reader {
             let cut = self.cut(tenant, window);
             stats.missing.extend(cut.mark.clone());
             let Some(window) = cut.clamp(window) else { continue };
-            let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
             let lookup = TagLookup::new(window, query.filter.as_ref(), query.names_max);
-            let plan = RemotePlan::TagNames(lookup, scopes.clone());
+            let plan = RemotePlan::TagNames(lookup.clone(), scopes.clone());
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
-            let scan = search::queries::tags::names(&snapshot, window, &wanted, &scopes, &context, Some(tags.clone()));
+            let scan = search::queries::tags::names(&snapshot, &lookup, &scopes, &context, Some(tags.clone()));
             if !tags.add(scan, query.time_max, tenant, &context, &mut stats).await? {
                 break;
             }
@@ -63,7 +63,8 @@ impl Reader {
         on_progress: OnProgress<ValuesAnswer>,
     ) -> Result<ValuesAnswer, ApiError> {
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
-        let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
+        let helpers = (Helpers::Scanners, Some(query.time_max));
+        let (context, _cancel) = self.distributed_context(&query.tenants, query.view.clone(), query.limits, helpers);
         let tags = Arc::new(Collected {
             sum: Mutex::new(TagValues::new(query.values_max)),
             merge: |values, parts| {
@@ -79,12 +80,10 @@ impl Reader {
             let cut = self.cut(tenant, window);
             stats.missing.extend(cut.mark.clone());
             let Some(window) = cut.clamp(window) else { continue };
-            let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
             let lookup = TagLookup::new(window, query.filter.as_ref(), query.values_max);
-            let plan = RemotePlan::TagValues(lookup, query.field.clone());
+            let plan = RemotePlan::TagValues(lookup.clone(), query.field.clone());
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
-            let scan =
-                search::queries::tags::values(&snapshot, window, &wanted, &query.field, &context, Some(tags.clone()));
+            let scan = search::queries::tags::values(&snapshot, &lookup, &query.field, &context, Some(tags.clone()));
             if !tags.add(scan, query.time_max, tenant, &context, &mut stats).await? {
                 break;
             }

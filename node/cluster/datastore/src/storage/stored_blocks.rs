@@ -15,6 +15,7 @@ use block::{JoiningReader, RangeReader};
 use catalog::CatalogView;
 use object_store::ObjectStore;
 use peer::PeerTransport;
+use settings::memory::Budgets;
 use settings::storage::StorageType;
 use shard::cataloging::catalog_client::CatalogClient as _;
 use shard::read::blocks::Blocks;
@@ -75,12 +76,7 @@ impl StoredBlocks {
         ));
         let joining: Arc<dyn RangeReader> = Arc::new(JoiningReader::new(store.falling_back(Arc::clone(&reads) as _)));
         let on_disk = disk::cache(settings, Arc::clone(&joining))?;
-        let caches = Caches::new(|pool| match pool {
-            Pool::Metadata => context.budgets.block_cache.bytes(),
-            // Decoded columns are several times larger, but the hot set is small and no longer needs its stored form.
-            Pool::Bytes | Pool::Columns => context.budgets.column_cache.bytes() / 2,
-            Pool::Derived => context.budgets.summaries.bytes(),
-        });
+        let caches = caches_within(&context.budgets);
         let store = store.with_cache(on_disk.clone());
         let in_memory = |reader| {
             let uncached = Arc::new(SingleFlightReader::new(reader));
@@ -192,6 +188,15 @@ impl StoredBlocks {
             }
         }
     }
+}
+
+pub(crate) fn caches_within(budgets: &Budgets) -> Arc<Caches> {
+    Caches::new(|pool| match pool {
+        Pool::Metadata => budgets.block_cache.bytes(),
+        // Decoded columns are several times larger, but the hot set is small and no longer needs its stored form.
+        Pool::Bytes | Pool::Columns => budgets.column_cache.bytes() / 2,
+        Pool::Derived => budgets.summaries.bytes(),
+    })
 }
 
 /// The part of the object store that belongs to this cluster.

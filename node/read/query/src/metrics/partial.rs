@@ -10,7 +10,7 @@ use std::hash::{Hash, Hasher};
 use model::weight::ONE;
 use model::{SpanId, TraceId};
 
-use super::attributes::Comparison;
+use super::attributes::{Comparison, Side};
 use super::exemplars::ExemplarTraces;
 use super::sketch::Sketch;
 use crate::budget::Budget;
@@ -492,6 +492,20 @@ impl MetricsPartial {
             }
             leg.comparison.edit(|(index, counts)| (index - from + to, counts));
         }
+    }
+
+    /// The weights of all counted spans together, for [`Budget::spend_weight`].
+    pub fn weight(&self) -> u128 {
+        let of_leg = |leg: &LegPartial| -> u128 {
+            let counts = leg
+                .groups
+                .values()
+                .flat_map(Timeline::values)
+                .map(|bucket| bucket.count);
+            let compared = [Side::Baseline, Side::Selection].map(|side| leg.comparison.spans(side));
+            counts.chain(compared).map(u128::from).sum()
+        };
+        self.legs.iter().map(of_leg).sum()
     }
 
     /// Whether series had to be left out.

@@ -216,6 +216,16 @@ fn weights_of(ctx: &Context<'_>, plan: &MetricsPlan) -> Result<RowWeights> {
     }
 }
 
+/// Charges the weights of the rows that are about to be counted; a row with several values is listed for each.
+fn spend_weights(ctx: &Context<'_>, weights: &RowWeights, rows: impl Iterator<Item = u32>) -> Result<()> {
+    match weights.is_unweighted() {
+        true => Ok(()),
+        false => ctx
+            .budget
+            .spend_weight(rows.map(|row| u128::from(weights.of(row))).sum()),
+    }
+}
+
 /// The ordinals of the split traces. They are all that matters in a chunk whose metadata rules out its whole traces.
 fn split_traces(ctx: &Context<'_>, is_split: &dyn Fn(&TraceId) -> bool) -> Result<RowSet> {
     let ids = ctx.traces()?.ids;
@@ -412,6 +422,7 @@ fn measure(
         }
         if !rows.is_empty() {
             let weights = weights_of(ctx, plan)?;
+            spend_weights(ctx, &weights, rows.iter())?;
             partial.comparison = compare_rows(ctx, &rows, &selected, &plan.intervals, &weights)?;
         }
         return Ok(());
@@ -442,6 +453,10 @@ fn measure(
         Measure::Field(runner) => Some(field_values(ctx, rows, runner)?),
         Measure::Nothing | Measure::Duration(_) => None,
     };
+    match &values {
+        Some((_, values)) => spend_weights(ctx, &weights, values.iter().map(|(row, _)| *row))?,
+        None => spend_weights(ctx, &weights, rows.iter())?,
+    }
     let counted = values.as_ref().map_or(rows, |(rows, _)| rows);
     // A row's exemplar value; computed for few rows.
     let shown = |row: u32| {

@@ -10,9 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use comparison::scan::Collector;
 use model::TraceId;
-use query::codec::{WithComparisons, encode};
+use query::codec::WithComparisons;
 use query::source::TimeRange;
-use query::tags::{TagNames, TagValues};
 use seeded_bugs::SeededBug;
 use shard::indexes::long_traces::LongTraces;
 use surveys::Surveyor;
@@ -167,7 +166,8 @@ fn joined_window(
         | RemotePlan::Spans(..)
         | RemotePlan::TagNames(..)
         | RemotePlan::TagValues(..)
-        | RemotePlan::Pods(..) => None,
+        | RemotePlan::Pods(..)
+        | RemotePlan::Export(..) => None,
     }
 }
 
@@ -217,23 +217,26 @@ async fn evaluate(
             (encoding.await?, stats)
         }
         RemotePlan::TagNames(lookup, scopes) => {
-            let wanted = Arc::new(lookup.compile()?);
-            let scanned = tags::names(snapshot, plan.window(), &wanted, scopes, context, None).await?;
-            let (parts, stats) = scanned.into_partial();
-            let mut names = TagNames::new(lookup.count_max);
-            parts.into_iter().for_each(|part| names.merge(part));
-            (context.encode(tenant, names).await?, stats)
+            let (parts, stats) = tags::names(snapshot, lookup, scopes, context, None)
+                .await?
+                .into_partial();
+            (
+                tags::encode_names(parts, lookup.count_max, tenant, context).await?,
+                stats,
+            )
         }
         RemotePlan::TagValues(lookup, field) => {
-            let wanted = Arc::new(lookup.compile()?);
-            let scanned = tags::values(snapshot, plan.window(), &wanted, field, context, None).await?;
-            let (parts, stats) = scanned.into_partial();
-            let mut values = TagValues::new(lookup.count_max);
-            let merging = context.compute(&snapshot.tenant, move |_| {
-                parts.into_iter().for_each(|part| values.merge(part));
-                Ok(encode(&values))
-            });
-            (merging.await?, stats)
+            let (parts, stats) = tags::values(snapshot, lookup, field, context, None)
+                .await?
+                .into_partial();
+            (
+                tags::encode_values(parts, lookup.count_max, tenant, context).await?,
+                stats,
+            )
+        }
+        RemotePlan::Export(..) => {
+            let message = "an export copies the live spans to its own node".to_owned();
+            return Err(query::Error::Invalid { message }.into());
         }
         RemotePlan::Select(rules, times) => {
             let blocks: Vec<_> = snapshot.blocks().map(|record| record.id).collect();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use comparison::scan::{Sampling, Scan};
 use model::{Scope, TraceId};
 use query::ast::Expr;
+use query::codec::{Codec, Malformed};
 use query::field::Field;
 use query::metrics::MetricsPlan;
 use query::source::TimeRange;
@@ -38,14 +39,16 @@ pub enum RemotePlan {
     /// Counts of requests and calls.
     Counts(query::counting::CountsPlan),
     Survey(surveys::Survey),
+    /// The spans that start in a window, as row groups of a Parquet file. Never for live spans.
+    Export(Option<TraceSelector>, TimeRange),
 }
 
 /// The spans from which tag names or values are collected.
 #[derive(Debug, Clone)]
 pub struct TagLookup {
-    window: TimeRange,
-    /// A TraceQL query; empty for all spans.
-    filter: String,
+    pub(crate) window: TimeRange,
+    /// `None` for all spans. It travels as TraceQL.
+    filter: Option<Expr>,
     /// Maximum number of values, or of names per scope.
     pub(crate) count_max: usize,
 }
@@ -87,13 +90,29 @@ impl TagLookup {
     pub fn new(window: TimeRange, filter: Option<&Expr>, count_max: usize) -> Self {
         Self {
             window,
-            filter: filter.map_or_else(String::new, |filter| format!("{{ {filter} }}")),
+            filter: filter.cloned(),
             count_max,
         }
     }
 
     pub(crate) fn compile(&self) -> query::Result<TagFilter> {
-        TagFilter::new(self.window, query::parse_lenient(&self.filter).as_ref())
+        TagFilter::new(self.window, self.filter.as_ref())
+    }
+}
+
+impl Codec for TagLookup {
+    fn write(&self, out: &mut Vec<u8>) {
+        let filter = self.filter.as_ref().map(|filter| format!("{{ {filter} }}"));
+        (self.window, (filter.unwrap_or_default(), self.count_max)).write(out);
+    }
+
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let (window, (filter, count_max)): (_, (String, _)) = Codec::read(from)?;
+        Ok(Self {
+            window,
+            filter: query::parse_lenient(&filter),
+            count_max,
+        })
     }
 }
 
@@ -128,7 +147,6 @@ impl RemotePlan {
 }
 
 impl_codec! {
-    TagLookup { window, filter, count_max }
     Rules { selectors, sample }
 }
 
@@ -146,6 +164,7 @@ impl_enum_codec! {
         9: Requests(scan, sampling),
         10: Counts(plan),
         11: Survey(survey),
+        12: Export(selector, window),
     }
     Hidden { 0: Listed(traces), 1: FoundBy(rules) }
 }

@@ -17,8 +17,7 @@
 //! - the request names the hidden traces, and a node that cannot hide them refuses it;
 //! - a block of another tenant is reported as unknown.
 //!
-//! Out of scope: node selection and transport (`datastore`); tag name and value lookups, which serve autocompletion and
-//! run locally.
+//! Out of scope: node selection and transport (`datastore`).
 
 use std::fmt;
 
@@ -26,14 +25,19 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::{BlockId, NodeId, TraceId};
 
+use crate::distributed::scanner_pool::PoolUse;
 use crate::plan::stage::Piece;
 use crate::stats::ScanStats;
 
 /// A plan with more followed links scans its blocks locally: they would travel with every few row groups.
 pub(crate) const LISTED_SPANS_MAX: usize = 4096;
 
-/// The nodes that can scan blocks for a query.
+/// The other processes that can scan blocks for a query: nodes, and the scanners of the pool.
 pub trait RemoteScanners: fmt::Debug + Send + Sync {
+    /// `None` in a cluster without scanners.
+    fn pool(&self) -> Option<&PoolUse> {
+        None
+    }
     /// Resolves when the query has run long enough to be worth distributing. Most queries end earlier.
     fn share_delay(&self) -> BoxFuture<'static, ()>;
     /// The node that scans this block; `None`: this node.
@@ -60,9 +64,12 @@ pub struct RemoteScanResponse {
     pub stats: ScanStats,
     /// Blocks that the remote node did not scan: it does not know them or could not open them.
     pub unknown_blocks: Vec<BlockId>,
+    /// As the budget of the scan has counted them.
+    pub(crate) spans_spent: u64,
+    pub(crate) cpu_nanos: u64,
 }
 
 query::impl_codec! {
-    RemoteScanResponse { found, split, stats, unknown_blocks }
+    RemoteScanResponse { found, split, stats, unknown_blocks, spans_spent, cpu_nanos }
     Piece { start_unix_nanos, marks, spans_max }
 }

@@ -1,4 +1,4 @@
-//! The serving side of a remote scan: runs another node's query on row groups of this node's home blocks.
+//! The serving side of a remote scan: runs another node's query on row groups, on their home node or on a scanner.
 
 use std::sync::Arc;
 
@@ -17,15 +17,18 @@ use crate::distributed::scan_request::{RowGroups, ScanQuery};
 use crate::error::Result;
 use crate::execute::driver::Driver;
 use crate::execute::operator::Pool;
+use crate::execute::scan;
 use crate::execute::whole_traces::WholeTraces;
 use crate::plan::job::row_group_jobs;
 use crate::plan::opening::open_leading;
 use crate::plan::split_set::SplitSet;
 use crate::queries::compare::request_scan;
+use crate::queries::export;
 use crate::queries::metrics_query;
 use crate::queries::request_counts::sums;
 use crate::queries::search;
 use crate::queries::survey;
+use crate::queries::tags;
 use crate::snapshot::Snapshot;
 
 /// Scans the row groups of a request. `hidden` are the traces that its [`ScanQuery::hidden`] stands for.
@@ -99,6 +102,21 @@ pub async fn run(
             let encoding = context.compute(&snapshot.tenant, move |budget| Ok(encode(&sums.finish(budget)?)));
             (encoding.await?, joins, stats)
         }
+        RemotePlan::TagNames(lookup, scopes) => {
+            let scan = tags::name_scan(Arc::new(lookup.compile()?), scopes.clone());
+            let (parts, stats) = scan::serve(&snapshot, scan, assignment, context).await?;
+            let names = tags::encode_names(parts, lookup.count_max, &query.tenant, context);
+            (names.await?, Vec::new(), stats)
+        }
+        RemotePlan::TagValues(lookup, field) => {
+            let scan = tags::value_scan(Arc::new(lookup.compile()?), field.clone());
+            let (parts, stats) = scan::serve(&snapshot, scan, assignment, context).await?;
+            let values = tags::encode_values(parts, lookup.count_max, &query.tenant, context);
+            (values.await?, Vec::new(), stats)
+        }
+        RemotePlan::Export(selector, window) => {
+            export::serve(&snapshot, (selector.clone(), *window), assignment, context).await?
+        }
         _ => {
             let message = "this kind of query is not run on the row groups of another node".to_owned();
             return Err(query::Error::Invalid { message }.into());
@@ -109,5 +127,7 @@ pub async fn run(
         split,
         stats,
         unknown_blocks,
+        spans_spent: context.budget.spans_spent(),
+        cpu_nanos: context.budget.cpu_nanos(),
     })
 }

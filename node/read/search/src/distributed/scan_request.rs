@@ -17,7 +17,7 @@ use query::{impl_codec, impl_enum_codec};
 use crate::distributed::remote_plan::{Hidden, RemotePlan};
 
 /// Begins every request. A patch release that changes a request, a response or the result of a plan raises the revision.
-const FORMAT: &[u8] = concat!(
+pub const FORMAT: &[u8] = concat!(
     env!("CARGO_PKG_VERSION_MAJOR"),
     ".",
     env!("CARGO_PKG_VERSION_MINOR"),

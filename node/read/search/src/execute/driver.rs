@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! leaders' results ─► stage ─► stage … ─► joins of the split traces that the operator has asked for
-//!                       └──────┴─► executor: local threads, other nodes
+//!                       └──────┴─► executor: local threads, other nodes, scanners
 //! ```
 //! Invariants: a split trace is joined once, after the last stage, and is charged to the query's memory while it waits. A scan whose
 //! first stages show that it will far exceed its bytes fails at once.
@@ -161,6 +161,14 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
     }
 
     pub(crate) async fn run(&mut self, jobs: Vec<Job>) -> Result<()> {
+        self.run_before(jobs, &[]).await
+    }
+
+    /// Runs a part of a stage. The caller runs the jobs of `rest` later.
+    pub(crate) async fn run_before(&mut self, jobs: Vec<Job>, rest: &[Job]) -> Result<()> {
+        let mut later = self.planner.as_ref().map(ScanPlanner::later).unwrap_or_default();
+        later.jobs += rest.len();
+        later.spans += rest.iter().map(Job::stored_spans).sum::<u64>();
         let is_join = matches!(jobs.first(), Some(Job::Join { .. }));
         let span = Span::child(if is_join { "join" } else { "scan" }).with("vivace.jobs", jobs.len());
         let shared = (Arc::clone(&self.operator) as Arc<dyn ScanOperator>, &self.stages);
@@ -168,7 +176,7 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
             self.snapshot,
             self.context,
             shared,
-            jobs,
+            (jobs, later),
             &mut self.stats,
         ))
         .await

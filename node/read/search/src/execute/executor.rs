@@ -8,6 +8,7 @@
 //! Invariants: unreadable chunks and traces that exceed their cost limit are reported in [`ScanStats::missing`], and
 //! the scan continues. Every other error ends the query, and the other threads stop at their next budget check.
 
+mod pooled;
 pub mod remote;
 mod selectivity;
 pub mod thread_limit;
@@ -36,7 +37,7 @@ use crate::error::Result;
 pub use crate::execute::operator::ProgressObserver;
 use crate::execute::operator::{ScanOperator, ScanProgress, Site};
 use crate::execute::split_traces::{Demands, Joiner, open_places};
-use crate::plan::job::{Job, JoinedPlaces};
+use crate::plan::job::{Job, JoinedPlaces, Later};
 use crate::plan::stage::{Piece, Stages};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
@@ -48,6 +49,7 @@ struct Shared {
     snapshot: Arc<Snapshot>,
     context: QueryContext,
     jobs: Vec<Job>,
+    later: Later,
     state: Mutex<State>,
     /// Notified when a job ends or is claimed for another node, and when the query fails.
     job_events: Notify,
@@ -66,6 +68,8 @@ struct State {
     in_flight: BTreeSet<usize>,
     /// Jobs that are pending or in flight.
     unfinished: usize,
+    /// The stored spans of those jobs.
+    unfinished_spans: u64,
     stats: ScanStats,
     failure: Option<query::Error>,
 }
@@ -79,7 +83,7 @@ pub(crate) async fn run(
     snapshot: &Arc<Snapshot>,
     context: &QueryContext,
     (operator, stages): (Arc<dyn ScanOperator>, &Arc<Stages>),
-    jobs: Vec<Job>,
+    (jobs, later): (Vec<Job>, Later),
     stats: &mut ScanStats,
 ) -> Result<()> {
     context.scheduler.before_scan().await;
@@ -91,6 +95,7 @@ pub(crate) async fn run(
         .max()
         .unwrap_or(0);
     let (pending, unfinished) = (PendingJobs::new(jobs.len()), jobs.len());
+    let unfinished_spans = jobs.iter().map(Job::stored_spans).sum();
     let shared = Arc::new(Shared {
         operator,
         stages: Arc::clone(stages),
@@ -100,11 +105,13 @@ pub(crate) async fn run(
             ..context.clone()
         },
         jobs,
+        later,
         job_events: Notify::new(),
         state: Mutex::new(State {
             pending,
             in_flight: BTreeSet::new(),
             unfinished,
+            unfinished_spans,
             stats: std::mem::take(stats),
             failure: None,
         }),
@@ -212,6 +219,7 @@ impl Shared {
             let job = &self.jobs[at];
             let outcome = self.run_job(job, fetch_context);
             fetch_context.slot.release();
+            self.context.budget.count_cpu(fetch_context.slot.take_held_nanos());
             if outcome.as_ref().is_ok_and(|cost| cost.row_groups_skipped > 0) && self.operator.is_columnar() {
                 self.threads.lock().limit.count_skipped();
             }
@@ -262,6 +270,7 @@ impl Shared {
         let mut state = self.state.lock();
         state.in_flight.remove(&at);
         state.unfinished -= 1;
+        state.unfinished_spans -= self.jobs[at].stored_spans();
         state.stats.jobs_done += u32::from(outcome.is_ok());
         let cost = state.stats.if_readable(outcome);
         let counted = cost.map(|cost| state.stats.count(cost.unwrap_or_default()));
@@ -283,8 +292,13 @@ impl Shared {
         let first = [state.in_flight.first().copied(), state.pending.first()];
         let first = first.into_iter().flatten();
         let remaining = first.min().map_or(&[][..], |first| &self.jobs[first..]);
+        // With the jobs of later stages, the share that is done does not begin again in each stage.
+        let jobs = (state.stats.jobs).saturating_add(u32::try_from(self.later.jobs).unwrap_or(u32::MAX));
         ScanProgress {
-            stats: state.stats.clone(),
+            stats: ScanStats {
+                jobs,
+                ..state.stats.clone()
+            },
             horizon: remaining
                 .iter()
                 .map(Job::latest_start)

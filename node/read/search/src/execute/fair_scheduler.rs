@@ -241,6 +241,7 @@ impl FairScheduler {
             scheduler: Arc::clone(self),
             tenant: tenant.clone(),
             since: AtomicU64::new(0),
+            held_nanos: AtomicU64::new(0),
             is_held: AtomicBool::new(false),
             before_wait,
         })
@@ -269,6 +270,7 @@ pub struct CpuSlot {
     tenant: TenantId,
     /// Start of the current quantum, in monotonic nanoseconds.
     since: AtomicU64,
+    held_nanos: AtomicU64,
     is_held: AtomicBool,
     before_wait: Option<WaitHook>,
 }
@@ -305,11 +307,17 @@ impl CpuSlot {
     pub fn release(&self) {
         if self.is_held.swap(false, Ordering::Relaxed) {
             let nanos = self.scheduler.now().saturating_sub(self.since.load(Ordering::Relaxed));
+            self.held_nanos.fetch_add(nanos, Ordering::Relaxed);
             self.scheduler
                 .state
                 .lock()
                 .hand_over(&self.tenant, nanos, self.scheduler.at_once);
         }
+    }
+
+    /// How long the slot was held between the previous call and its last release.
+    pub(crate) fn take_held_nanos(&self) -> u64 {
+        self.held_nanos.swap(0, Ordering::Relaxed)
     }
 
     /// Does `work` without holding the CPU slot, and takes it again if it was held.
@@ -333,6 +341,7 @@ impl CpuSlot {
         if u128::from(used) < QUANTUM.as_nanos() || !self.is_held.load(Ordering::Relaxed) {
             return;
         }
+        self.held_nanos.fetch_add(used, Ordering::Relaxed);
         let mut state = self.scheduler.state.lock();
         let mine = state.tenant_mut(&self.tenant);
         mine.cpu_nanos = mine.cpu_nanos.saturating_add(used);

@@ -7,14 +7,16 @@ use std::sync::Arc;
 
 use model::BlockId;
 use model::words::Sought;
+use query::answer::Place;
 use query::budget::Budget;
 use query::codec::{Codec, decode};
 use query::reason::Reason;
 use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
+use crate::distributed::remote_plan::RemotePlan;
 use crate::error::{Error, Result};
-use crate::execute::driver::Driver;
+use crate::execute::driver::{Assignment, Driver};
 use crate::execute::operator::{ChunkOutcome, Pool, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::plan::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
@@ -45,6 +47,8 @@ pub type ScanObserver<T> = Arc<dyn ProgressObserver<Scanned<T>>>;
 
 struct Scan<T, F> {
     work: F,
+    /// The plan by which other processes do the same work.
+    remote: Option<RemotePlan>,
     parts: Pool<T>,
     observer: Option<ScanObserver<T>>,
 }
@@ -64,21 +68,26 @@ where
     T: Codec + Default + Send + 'static,
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 {
-    scan_for(snapshot, (window, None), context, observer, work).await
+    scan_for(snapshot, (window, None, None), context, observer, work).await
 }
 
-/// [`scan`] without the row groups that word indexes rule out for `sought`.
+/// [`scan`] without the row groups that word indexes rule out for `sought`. Other processes may take part with `remote`.
 pub(crate) async fn scan_for<T: Codec + Default + Send + 'static>(
     snapshot: &Arc<Snapshot>,
-    (window, sought): (TimeRange, Option<Sought>),
+    (window, sought, remote): (TimeRange, Option<Sought>, Option<RemotePlan>),
     context: &QueryContext,
     observer: Option<ScanObserver<T>>,
     work: impl Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 ) -> Result<Scanned<T>> {
     // A report follows a job, and so would confirm a word that the view hides.
     let observer = observer.filter(|_| context.view.is_none() || sought.is_none());
-    let parts = Pool::default();
-    let mut driver = Driver::new(snapshot, context, Scan { work, parts, observer });
+    let scan = Scan {
+        work,
+        remote,
+        parts: Pool::default(),
+        observer,
+    };
+    let mut driver = Driver::new(snapshot, context, scan);
     driver.plan(window, SplitTraceHandling::Ignore).prune(sought).await;
     let scanning = async {
         driver.merge_live().await?;
@@ -93,6 +102,26 @@ pub(crate) async fn scan_for<T: Codec + Default + Send + 'static>(
     };
     let (parts, stats) = (driver.operator.parts.take(), driver.stats);
     Ok(Scanned { parts, stats, cut })
+}
+
+/// Calls `work` for row groups of another node's scan.
+///
+/// Errors: budget errors, because that node could not tell which row groups a partial result covers.
+pub(crate) async fn serve<T: Codec + Default + Send + 'static>(
+    snapshot: &Arc<Snapshot>,
+    work: impl Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
+    assignment: Assignment,
+    context: &QueryContext,
+) -> Result<(Vec<T>, ScanStats)> {
+    let scan = Scan {
+        work,
+        remote: None,
+        parts: Pool::default(),
+        observer: None,
+    };
+    let mut driver = Driver::new(snapshot, context, scan);
+    driver.serve(assignment).await?;
+    Ok((driver.operator.parts.take(), driver.stats))
 }
 
 impl<T, F> ScanOperator for Scan<T, F>
@@ -115,6 +144,10 @@ where
 
     fn merge_encoded(&self, found: &[u8], _: Option<BlockId>, _: &Budget) -> query::Result<bool> {
         Ok(decode(found).map(|part| self.parts.push(part)).is_ok())
+    }
+
+    fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
+        self.remote.clone().map(|plan| (plan, None))
     }
 
     fn wants_progress(&self) -> bool {

@@ -72,6 +72,11 @@ impl Job {
         }
     }
 
+    /// The spans of a row group; 0 for any other job.
+    pub(crate) fn stored_spans(&self) -> u64 {
+        self.fence().map_or(0, |fence| fence.rows.into())
+    }
+
     /// Whether spans of the job may start in `window`.
     pub(crate) fn may_start_in(&self, window: TimeRange) -> bool {
         let earliest = match self {
@@ -115,6 +120,13 @@ pub(crate) fn row_group_jobs(
         id,
         outside: None,
     })
+}
+
+/// The work of a scan that comes after the jobs which are running.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Later {
+    pub(crate) jobs: usize,
+    pub(crate) spans: u64,
 }
 
 /// The blocks that may hold parts of the traces to be joined. Live spans are always searched too.

@@ -30,7 +30,7 @@ use shard::read::blocks::{Blocks, OpenBlock, Probes};
 use crate::caches::shared_traces::{self, FilteredBlock};
 use crate::context::QueryContext;
 use crate::error::{chain, unreadable};
-use crate::plan::job::{Job, JoinedPlaces, OutsideParts, row_group_jobs};
+use crate::plan::job::{Job, JoinedPlaces, Later, OutsideParts, row_group_jobs};
 use crate::plan::opening::{IndexCharge, Opened, StageProbes, few_listed, if_few, open_leading, read_filters};
 use crate::plan::split_set::SplitSet;
 use crate::plan::stage::Stage;
@@ -310,6 +310,15 @@ impl<'a> ScanPlanner<'a> {
     /// The blocks in the window that will be opened.
     pub(crate) fn blocks(&self) -> &[Arc<BlockRecord>] {
         &self.inside
+    }
+
+    /// The size of those blocks that no stage has taken.
+    pub(crate) fn later(&self) -> Later {
+        let records = || self.inside.iter().skip(self.taken);
+        Later {
+            jobs: records().map(|record| record.row_groups.len()).sum(),
+            spans: records().map(|record| record.spans).sum(),
+        }
     }
 
     /// Leaves out the blocks and row groups that word indexes rule out; call it before the first stage.

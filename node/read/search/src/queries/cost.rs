@@ -37,7 +37,7 @@ pub async fn is_pruned(stored: &[Arc<Snapshot>], plan: &MetricsPlan, context: &Q
                 .map_or(record.spans, |pruning| pruning.spans_left(record));
         }
     }
-    left < all / PILOT_ROW_GROUPS && left < context.budget.limits().spans_max / 8
+    left < all / PILOT_ROW_GROUPS && left < context.budget.scan_limits().spans_max / 8
 }
 
 /// Fails if the plan's window has at least `spans_min` spans, and scanning them would clearly exceed a limit.
@@ -55,7 +55,7 @@ pub async fn check(
             blocks.push((spans, snapshot, record));
         }
     }
-    let (limits, blocks) = (context.budget.limits(), &blocks);
+    let (limits, blocks) = (context.budget.scan_limits(), &blocks);
     if spans < spans_min || (bytes <= limits.bytes_max && spans <= limits.spans_max) {
         return Ok(());
     }

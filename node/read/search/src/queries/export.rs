@@ -6,6 +6,7 @@
 //! Invariants:
 //! - Each span is written once: split traces are left out of their chunks, and joined after them. Traces with LLM messages or
 //!   long spans are left out too, and written in slices ([`sliced`]).
+//! - Scanners encode the row groups of a large export, and this node appends their bytes unchanged.
 //! - No thread waits for the sink, and memory is that of a few chunks, however slowly the file is read.
 //! - The footer is written only if nothing was unreadable, so a file that can be opened is complete.
 
@@ -16,11 +17,13 @@ mod sliced;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::TraceId;
 use model::times::JOINED_WITHIN_NANOS;
+use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::TraceSelector;
+use query::answer::Place;
 use query::budget::Budget;
+use query::codec::decode;
 use query::flat::{Extent, FlatSpans, flatten_part, may_have_messages};
 use query::source::{Chunk, TimeRange};
 use shard::indexes::long_traces::LongTraces;
@@ -30,8 +33,10 @@ use self::file::{EncodedRowGroup, SpanFile};
 use self::sliced::Slicer;
 use crate::chunk::row_group::FetchContext;
 use crate::context::QueryContext;
+use crate::distributed::remote_plan::RemotePlan;
+use crate::distributed::scanner_pool::{PoolUse, TURNS};
 use crate::error::Result;
-use crate::execute::driver::Driver;
+use crate::execute::driver::{Assignment, Driver, Served};
 use crate::execute::operator::{ChunkOutcome, JoinOrder, ScanOperator, Site};
 use crate::plan::job::{Job, JoinedPlaces};
 use crate::plan::long_traces::Reach;
@@ -42,10 +47,13 @@ use crate::stats::ScanStats;
 
 /// Chunks that are held at once.
 const CHUNKS_MAX: usize = 4;
+/// The same while scanners encode them, so that only their encoded bytes are held here.
+const POOLED_CHUNKS_MAX: usize = 16;
 /// Split traces that one job joins, which makes a row group of about a chunk's size.
 const JOINED_AT_ONCE: usize = 4096;
 
 struct Export {
+    snapshot: Arc<Snapshot>,
     selector: Option<TraceSelector>,
     window: TimeRange,
     /// Live spans, which are encoded after the scan, because their table takes no spans while it is read.
@@ -71,14 +79,10 @@ pub async fn write<F: Future<Output = bool>>(
         window,
         judges_whole_traces: selector.is_some(),
     };
-    let export = Export {
-        selector,
-        window,
-        live: Mutex::default(),
-        encoded: Mutex::default(),
-        deferred: Mutex::default(),
-        long: Mutex::default(),
-    };
+    let export = Export::new(snapshot, (selector, window));
+    // An export never ends early, so its size is known before it begins.
+    let spans = snapshot.blocks_in(window).map(|record| record.spans).sum();
+    let pool = context.pool().filter(|pool| pool.is_large(spans));
     let (mut driver, mut file) = (Driver::new(snapshot, context, export), SpanFile::new()?);
     let export = Arc::clone(&driver.operator);
     driver.join_long_traces(reach).await;
@@ -86,9 +90,15 @@ pub async fn write<F: Future<Output = bool>>(
     while let Some(mut jobs) = driver.next().await? {
         jobs.retain(|job| job.is_whole() || (job.outside().is_none() && job.may_start_in(window)));
         while !jobs.is_empty() && driver.stats.missing.is_empty() {
-            driver
-                .run(jobs.split_off(jobs.len().saturating_sub(context.scheduler.at_once().min(CHUNKS_MAX))))
-                .await?;
+            let scanners = pool.map(PoolUse::scanners).unwrap_or_default();
+            let pooled: usize = scanners.iter().map(|scanner| scanner.cores * TURNS).sum();
+            let count = context
+                .scheduler
+                .at_once()
+                .min(CHUNKS_MAX)
+                .max(pooled.min(POOLED_CHUNKS_MAX));
+            let last = jobs.split_off(jobs.len().saturating_sub(count));
+            driver.run_before(last, &jobs).await?;
             if !export
                 .drain(snapshot, context, (&mut file, &sink), &mut driver.stats)
                 .await?
@@ -110,7 +120,52 @@ pub async fn write<F: Future<Output = bool>>(
     Ok(stats)
 }
 
+/// A scanner's part of an export.
+struct Part {
+    groups: Vec<EncodedRowGroup>,
+    /// Traces of the block that are to be written in slices.
+    deferred: Vec<TraceId>,
+    long: Vec<(TraceId, u64)>,
+}
+
+query::impl_codec! { Part { groups, deferred, long } }
+
+/// Encodes row groups of one block for the exporting node.
+pub(crate) async fn serve(
+    snapshot: &Arc<Snapshot>,
+    spans: (Option<TraceSelector>, TimeRange),
+    assignment: Assignment,
+    context: &QueryContext,
+) -> Result<Served<Vec<u8>>> {
+    let mut driver = Driver::new(snapshot, context, Export::new(snapshot, spans));
+    let split = driver.serve(assignment).await?;
+    let export = &driver.operator;
+    let part = Part {
+        groups: std::mem::take(&mut *export.encoded.lock()),
+        deferred: export
+            .deferred
+            .lock()
+            .drain(..)
+            .flat_map(|(traces, _)| traces)
+            .collect(),
+        long: std::mem::take(&mut *export.long.lock()),
+    };
+    Ok((context.encode(&snapshot.tenant, part).await?, split, driver.stats))
+}
+
 impl Export {
+    fn new(snapshot: &Arc<Snapshot>, (selector, window): (Option<TraceSelector>, TimeRange)) -> Self {
+        Self {
+            snapshot: Arc::clone(snapshot),
+            selector,
+            window,
+            live: Mutex::default(),
+            encoded: Mutex::default(),
+            deferred: Mutex::default(),
+            long: Mutex::default(),
+        }
+    }
+
     fn encode(&self, flat: FlatSpans, budget: &Budget) -> query::Result<()> {
         let held = flat.held_bytes();
         if !flat.spans.is_empty() {
@@ -217,6 +272,33 @@ impl ScanOperator for Export {
             _ => self.encode(flat, budget)?,
         }
         Ok(outcome)
+    }
+
+    fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
+        Some((RemotePlan::Export(self.selector.clone(), self.window), None))
+    }
+
+    /// Deferred traces are read again from their block.
+    fn records_blocks(&self) -> bool {
+        true
+    }
+
+    fn merge_encoded(&self, found: &[u8], block: Option<BlockId>, budget: &Budget) -> query::Result<bool> {
+        let record = block.and_then(|id| self.snapshot.view.block(id));
+        let (Some(record), Ok(mut part)) = (record, decode::<Part>(found)) else {
+            return Ok(false);
+        };
+        budget.hold(size_of_val(&*part.long))?;
+        self.long.lock().append(&mut part.long);
+        self.encoded.lock().append(&mut part.groups);
+        if !part.deferred.is_empty() {
+            let places = JoinedPlaces {
+                records: vec![Arc::clone(record)],
+                spooled: Vec::new(),
+            };
+            self.deferred.lock().push((part.deferred, Arc::new(places)));
+        }
+        Ok(true)
     }
 
     fn run_deferred(&self, FetchContext { budget, .. }: &FetchContext, _: &mut ScanStats) -> query::Result<()> {

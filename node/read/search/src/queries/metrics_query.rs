@@ -209,6 +209,7 @@ async fn run_uncached(
     let looking_up = context.compute(&snapshot.tenant, move |budget| {
         let add = |block, Aggregates { partial, joins }| {
             stages.join_later(joins.into_iter().map(|trace| (trace, Piece::UNKNOWN)), budget)?;
+            budget.spend_weight(partial.weight())?;
             scan.sum.merge(Some(block), partial, 0)
         };
         Ok((cache.look_up(&mut jobs, &stages.current(), budget, add)?, jobs, cache))
@@ -326,8 +327,9 @@ impl ScanOperator for MetricsScan {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
-    fn merge_encoded(&self, found: &[u8], block: Option<BlockId>, _: &Budget) -> query::Result<bool> {
+    fn merge_encoded(&self, found: &[u8], block: Option<BlockId>, budget: &Budget) -> query::Result<bool> {
         decode(found).map_or(Ok(false), |WithComparisons(partial)| {
+            budget.spend_weight(partial.weight())?;
             self.sum.merge(block, partial, 0).map(|()| true)
         })
     }

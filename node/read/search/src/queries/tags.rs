@@ -2,47 +2,86 @@
 
 use std::sync::Arc;
 
-use model::Scope;
+use model::{Scope, TenantId};
 use query::budget::Budget;
+use query::codec::encode;
 use query::field::Field;
-use query::source::{Chunk, TimeRange};
+use query::source::Chunk;
 use query::tags::{TagFilter, TagNames, TagValues, collect_tag_names, collect_tag_values};
 
 use crate::context::QueryContext;
+use crate::distributed::remote_plan::{RemotePlan, TagLookup};
 use crate::error::Result;
 use crate::execute::scan::{ScanObserver, Scanned, scan_for};
 use crate::snapshot::Snapshot;
 
-/// The attribute names in `scopes` of the `wanted` spans. Errors: as [`crate::execute::scan::scan`].
+/// The attribute names in `scopes` of the spans of `lookup`. Errors: as [`crate::execute::scan::scan`].
 #[boxed::future]
 pub async fn names(
     snapshot: &Arc<Snapshot>,
-    window: TimeRange,
-    wanted: &Arc<TagFilter>,
+    lookup: &TagLookup,
     scopes: &[Scope],
     context: &QueryContext,
     observer: Option<ScanObserver<TagNames>>,
 ) -> Result<Scanned<TagNames>> {
-    let (sought, wanted, scopes) = (wanted.sought(), Arc::clone(wanted), scopes.to_vec());
-    let work = move |chunk: &dyn Chunk, names: &mut TagNames, budget: &Budget| {
-        collect_tag_names(&wanted, &scopes, chunk, names, budget)
-    };
-    scan_for(snapshot, (window, sought), context, observer, work).await
+    let wanted = Arc::new(lookup.compile()?);
+    let remote = RemotePlan::TagNames(lookup.clone(), scopes.to_vec());
+    let chunks = (lookup.window, wanted.sought(), Some(remote));
+    scan_for(snapshot, chunks, context, observer, name_scan(wanted, scopes.to_vec())).await
 }
 
-/// The values of `field` in the `wanted` spans. Errors: as [`crate::execute::scan::scan`].
+/// The values of `field` in the spans of `lookup`. Errors: as [`crate::execute::scan::scan`].
 #[boxed::future]
 pub async fn values(
     snapshot: &Arc<Snapshot>,
-    window: TimeRange,
-    wanted: &Arc<TagFilter>,
+    lookup: &TagLookup,
     field: &Field,
     context: &QueryContext,
     observer: Option<ScanObserver<TagValues>>,
 ) -> Result<Scanned<TagValues>> {
-    let (sought, wanted, field) = (wanted.sought(), Arc::clone(wanted), field.clone());
-    let work = move |chunk: &dyn Chunk, values: &mut TagValues, budget: &Budget| {
-        collect_tag_values(&wanted, &field, chunk, values, budget)
-    };
-    scan_for(snapshot, (window, sought), context, observer, work).await
+    let wanted = Arc::new(lookup.compile()?);
+    let remote = RemotePlan::TagValues(lookup.clone(), field.clone());
+    let chunks = (lookup.window, wanted.sought(), Some(remote));
+    scan_for(snapshot, chunks, context, observer, value_scan(wanted, field.clone())).await
+}
+
+pub(crate) fn name_scan(
+    wanted: Arc<TagFilter>,
+    scopes: Vec<Scope>,
+) -> impl Fn(&dyn Chunk, &mut TagNames, &Budget) -> query::Result<()> + Send + Sync {
+    move |chunk, names, budget| collect_tag_names(&wanted, &scopes, chunk, names, budget)
+}
+
+pub(crate) fn value_scan(
+    wanted: Arc<TagFilter>,
+    field: Field,
+) -> impl Fn(&dyn Chunk, &mut TagValues, &Budget) -> query::Result<()> + Send + Sync {
+    move |chunk, values, budget| collect_tag_values(&wanted, &field, chunk, values, budget)
+}
+
+/// The result for the coordinating node, with at most `count_max` names for each scope.
+pub(crate) async fn encode_names(
+    parts: Vec<TagNames>,
+    count_max: usize,
+    tenant: &TenantId,
+    context: &QueryContext,
+) -> query::Result<Vec<u8>> {
+    let mut names = TagNames::new(count_max);
+    parts.into_iter().for_each(|part| names.merge(part));
+    context.encode(tenant, names).await
+}
+
+/// The result for the coordinating node, with at most `count_max` values.
+pub(crate) async fn encode_values(
+    parts: Vec<TagValues>,
+    count_max: usize,
+    tenant: &TenantId,
+    context: &QueryContext,
+) -> query::Result<Vec<u8>> {
+    let merging = context.compute(tenant, move |_| {
+        let mut values = TagValues::new(count_max);
+        parts.into_iter().for_each(|part| values.merge(part));
+        Ok(encode(&values))
+    });
+    merging.await
 }

@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use query::budget::{Budget, Limits};
 use query::metrics::{Intervals, MetricsPlan, SeriesSet};
 use query::source::TimeRange;
-use query::tags::{TagFilter, TagNames, TagValues};
+use query::tags::{TagNames, TagValues};
 use query::{SearchPlan, SearchRequest, TraceSelector};
 use search::context::QueryContext;
 use search::distributed::live_scan::{LiveScanResponse, ScannedTails};
@@ -263,14 +263,13 @@ impl Cluster {
 
     async fn check_tags(&mut self, window: TimeRange) {
         let filter = query::parse_lenient("{ status = error || name =~ \"op-[12]\" && ");
-        let wanted = Arc::new(TagFilter::new(window, filter.as_ref()).unwrap());
         let (lookup, scopes) = (
             TagLookup::new(window, filter.as_ref(), 3),
             [Scope::Span, Scope::Resource],
         );
         let plan = RemotePlan::TagNames(lookup.clone(), scopes.into());
         self.check(Some(plan), "names", async |snapshot, context| {
-            let scanned = search::queries::tags::names(snapshot, window, &wanted, &scopes, context, None).await;
+            let scanned = search::queries::tags::names(snapshot, &lookup, &scopes, context, None).await;
             let mut names = TagNames::new(3);
             scanned.unwrap().parts.into_iter().for_each(|part| names.merge(part));
             names
@@ -278,10 +277,10 @@ impl Cluster {
         .await;
         let field = query::parse_field("span.flavour").unwrap();
         self.check(
-            Some(RemotePlan::TagValues(lookup, field.clone())),
+            Some(RemotePlan::TagValues(lookup.clone(), field.clone())),
             "values",
             async |snapshot, context| {
-                let scanned = search::queries::tags::values(snapshot, window, &wanted, &field, context, None).await;
+                let scanned = search::queries::tags::values(snapshot, &lookup, &field, context, None).await;
                 let mut values = TagValues::new(3);
                 scanned.unwrap().parts.into_iter().for_each(|part| values.merge(part));
                 (values.is_cut(), values.into_list())

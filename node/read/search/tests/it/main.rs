@@ -43,6 +43,7 @@ mod remote_scans;
 mod replay;
 mod request_counts;
 mod round_trips;
+mod scanners;
 #[path = "../../../query/tests/suite/series.rs"]
 mod series;
 mod settled;

@@ -75,7 +75,7 @@ impl RemoteScanners for FakePeers {
 }
 
 /// Twenty traces. Some have a part in another block or in the live spans, and some spans were sent twice.
-async fn twenty_traces() -> Fixture {
+pub(crate) async fn twenty_traces() -> Fixture {
     let mut fixture = Fixture::new();
     for trace in 0..20u8 {
         let start = u64::from(trace) * 10;

@@ -457,9 +457,9 @@ async fn short_values_and_filters_of_tags_cost_one_row_group() {
         let text = format!("{{ statusMessage = `{id}` }}");
         let found = fixture.search(&text, TimeRange::ALWAYS).await;
         assert_eq!((found.traces.len(), found.stats.row_groups), (1, 1), "{id}");
-        let filter = query::tags::TagFilter::new(TimeRange::ALWAYS, query::parse_lenient(&text).as_ref());
-        let (filter, scopes) = (Arc::new(filter.unwrap()), [model::Scope::Resource]);
-        let names = search::queries::tags::names(&snapshot, TimeRange::ALWAYS, &filter, &scopes, &context, None).await;
+        let filter = query::parse_lenient(&text);
+        let lookup = search::distributed::remote_plan::TagLookup::new(TimeRange::ALWAYS, filter.as_ref(), 100);
+        let names = search::queries::tags::names(&snapshot, &lookup, &[model::Scope::Resource], &context, None).await;
         assert_eq!(names.unwrap().stats.row_groups, 1, "{id}");
     }
 }

@@ -136,3 +136,18 @@ fn a_reservation_releases_exactly_what_it_was_granted() {
     drop(reservation);
     assert_eq!(budget.held(), 0);
 }
+
+#[test]
+fn a_query_is_limited_by_the_sum_of_its_weights_and_not_to_32_bits_of_spans() {
+    use model::weight::{HEAVIEST, ONE};
+    let spans_max = 1 << 40;
+    let budget = Budget::default().extended_to(query::budget::ScanLimits {
+        bytes_max: 0,
+        spans_max,
+    });
+    budget.spend_spans(spans_max as usize).unwrap();
+    budget.spend_weight(u128::from(100 * ONE) << 40).unwrap();
+    let error = budget.spend_weight(u128::from(HEAVIEST) << 31).unwrap_err();
+    assert_eq!(error.kind(), query::Kind::TooExpensive);
+    assert!(budget.spend_weight(u128::from(u64::MAX) << 8).is_err());
+}

@@ -7,12 +7,13 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::column::writer::{ColumnCloseResult, ColumnWriter, get_column_writer};
 use parquet::data_type::ByteArray;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::KeyValue;
+use parquet::file::metadata::{KeyValue, ParquetMetaDataReader};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::{SerializedFileWriter, SerializedPageWriter, TrackedWrite};
 use parquet::schema::parser::parse_message_type;
 use parquet::schema::types::SchemaDescriptor;
 use query::budget::Budget;
+use query::codec::{Codec, Malformed, write_bytes};
 use query::flat::{Attributes, FlatSpan, FlatSpans, Nested, Text};
 use twox_hash::XxHash3_64;
 
@@ -202,7 +203,7 @@ pub(super) fn failed(error: impl std::error::Error + Send + Sync + 'static) -> q
 }
 
 /// A description of some rows that does not depend on their order. `vivace export` tells by it whether a file has changed.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Contents {
     rows: u64,
     /// The rows that are not late events without their span.
@@ -244,6 +245,9 @@ impl Contents {
     }
 }
 
+query::impl_codec! { Contents { rows, spans, latest, digest } }
+
+#[derive(Clone)]
 pub(super) struct EncodedRowGroup(Vec<(Bytes, ColumnCloseResult)>, Contents);
 
 impl EncodedRowGroup {
@@ -275,6 +279,41 @@ impl EncodedRowGroup {
             .iter()
             .for_each(|span| contents.add(&Contents::new(span, &text)));
         Ok(Self(columns, contents))
+    }
+}
+
+/// A row group travels as a Parquet file of its own, whose footer describes its columns.
+impl Codec for EncodedRowGroup {
+    fn write(&self, out: &mut Vec<u8>) {
+        let as_file = || {
+            let mut file = SpanFile::new()?;
+            let head = file.append(self.clone())?;
+            Ok::<_, query::Error>([&head[..], &file.finish()?.unwrap_or_default()].concat())
+        };
+        // The receiver refuses an empty file, and encodes the row group itself.
+        write_bytes(&as_file().unwrap_or_default(), out);
+        self.1.write(out);
+    }
+
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let (file, contents) = <(Bytes, Contents)>::read(from)?;
+        let footer = ParquetMetaDataReader::new().parse_and_finish(&file);
+        let footer = footer.map_err(|_| Malformed)?;
+        let [group] = footer.row_groups() else {
+            return Err(Malformed);
+        };
+        let columns = group.columns().iter().map(|column| {
+            let closed = ColumnCloseResult {
+                bytes_written: column.compressed_size().cast_unsigned(),
+                rows_written: group.num_rows().cast_unsigned(),
+                metadata: column.clone(),
+                bloom_filter: None,
+                column_index: None,
+                offset_index: None,
+            };
+            (file.clone(), closed)
+        });
+        Ok(Self(columns.collect(), contents))
     }
 }
 

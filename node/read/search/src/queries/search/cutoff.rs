@@ -32,7 +32,7 @@ impl Cutoff {
 
     /// Whether to leave out work on traces that start at or before `latest_start`. If so, the note will say it.
     pub(super) fn leaves_out(&self, latest_start: u64, is_join: bool) -> bool {
-        let (quarters, limits) = (if is_join { 3 } else { 2 }, self.budget.limits());
+        let (quarters, limits) = (if is_join { 3 } else { 2 }, self.budget.scan_limits());
         let limit = if self.budget.bytes_spent() > limits.bytes_max / 4 * quarters {
             "query_bytes_max"
         } else if self.budget.spans_spent() > limits.spans_max / 4 * quarters {
