@@ -74,6 +74,7 @@ files![
     "core/links.js",
     "core/lists.js",
     "core/metrics.js",
+    "core/previews.js",
     "core/reading.js",
     "core/requests.js",
     "core/running.js",

@@ -383,3 +383,43 @@ async fn a_call_is_in_the_request_durations_once_with_its_final_status() {
         );
     }
 }
+
+const WANTS_PREVIEWS: [(&str, &str); 1] = [("accept", "application/json, application/vnd.vivace.previews")];
+
+#[tokio::test]
+async fn over_http_previews_precede_the_usual_response_of_a_long_query() {
+    let server = open("").await;
+    *server.script.search.lock() = search_answer(&[9, 8], 9);
+    let quick = server.get("/api/search?q={}", &WANTS_PREVIEWS).await;
+    assert_eq!(quick.headers()["content-type"], "application/json");
+    let usual = quick.text().await.unwrap();
+    let refusal = backend::api_error::ApiError::new(backend::api_error::Kind::TimedOut, "too slow");
+    for (refusal, status, body) in [(None, 200, &*usual), (Some(refusal), 504, "too slow")] {
+        *server.script.search_previews.lock() = vec![search_answer(&[9], 3)];
+        *server.script.refusal.lock() = refusal;
+        let request = crate::parts_and_links::get(server.api, "/api/search?q={}");
+        let response = request.header(WANTS_PREVIEWS[0].0, WANTS_PREVIEWS[0].1).send().await;
+        let text = response.unwrap().text().await.unwrap();
+        let [preview, head, rest] = Vec::from_iter(text.splitn(3, '\n'))[..] else {
+            panic!("{text}")
+        };
+        let [preview, head] = [preview, head].map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        assert_eq!(preview["preview"]["traces"].as_array().unwrap().len(), 1);
+        assert_eq!(preview["preview"]["metrics"]["completedJobs"], 3);
+        assert_eq!((&head["status"], rest), (&status.into(), body));
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_leaves_a_stream_of_previews_ends_its_query() {
+    let server = open("").await;
+    let gate = Arc::new(Notify::new());
+    *server.script.gate.lock() = Some(Arc::clone(&gate));
+    *server.script.metrics_previews.lock() = vec![MetricsAnswer::default()];
+    let request = crate::parts_and_links::get(server.api, "/api/metrics/query?q={}|rate()");
+    let response = request.header(WANTS_PREVIEWS[0].0, WANTS_PREVIEWS[0].1).send().await;
+    // The script and this test hold the gate too.
+    crate::cluster::until("the query waits", async || Arc::strong_count(&gate) == 3).await;
+    drop(response.unwrap());
+    crate::cluster::until("the query has ended", async || Arc::strong_count(&gate) == 2).await;
+}

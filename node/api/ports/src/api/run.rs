@@ -14,6 +14,7 @@ mod encoding;
 pub(super) mod execution;
 pub(super) mod origin;
 pub(super) mod partial;
+pub(super) mod previews;
 mod queries;
 pub(super) mod query_log;
 mod query_queue;

@@ -24,7 +24,7 @@ use self::route::{Handler, Reply, Route, Routed};
 use crate::api::answer::compression;
 use crate::api::answer::response::{ApiBody, failure, full, method_label};
 use crate::api::run::caller::beyond_view;
-use crate::api::run::{Api, consistency};
+use crate::api::run::{Api, consistency, previews};
 use crate::api::tempo::streaming;
 use crate::api::{compat, params};
 use backend::api_error::{ApiError, Kind};
@@ -35,11 +35,18 @@ use net::small_body::read_message;
 use process::cpu::run_on;
 
 /// Serves one request of the query port. Probes, metrics and administration do not wait for the runtime of queries.
-pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+pub async fn serve(api: Arc<Api>, mut request: Request<Received>) -> Response<ApiBody> {
     let path = paths::without_prefix(request.uri().path(), &api.settings.query.path_prefix);
     let reads = routes::find(path).is_none_or(|(route, _)| route.roles == [Role::Read]);
     let runtime = reads.then(|| api.querier.runtime()).flatten();
-    run_on(runtime, Box::pin(serve_here(api, request))).await
+    let Some((previews, stream)) = previews::channel(request.headers()) else {
+        return run_on(runtime, Box::pin(serve_here(api, request))).await;
+    };
+    request.extensions_mut().insert(previews);
+    // As a task, the query keeps its time limit and frees its memory even if the client stops reading.
+    let runtime = runtime.or_else(|| Some(tokio::runtime::Handle::current()));
+    let serving = run_on(runtime, Box::pin(serve_here(api, request)));
+    stream.respond(Box::pin(serving)).await
 }
 
 async fn serve_here(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
@@ -103,6 +110,7 @@ async fn serve_route(
         headers: &head.headers,
         query: long_query.or(head.uri.query()),
         arguments,
+        previews: head.extensions.get(),
     };
     let reply = match handler {
         Handler::Get(get) => get(api, request).await?,

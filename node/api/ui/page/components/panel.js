@@ -3,7 +3,7 @@
 import { el, replace } from '../core/dom.js';
 import { attempt, errorView } from './error_view.js';
 
-/** @typedef {(done: number, all: number) => void} OnProgress */
+/** @typedef {(done: number, all: number, text?: string) => void} OnProgress `text` replaces the two numbers */
 
 /**
  * Runs `load`. From its first second on, `place` shows the time so far, and a bar if `load` reports its steps. A bar without steps
@@ -23,15 +23,18 @@ export async function withProgress(place, load) {
     if (!shown.parentNode) place.prepend(shown);
   }, 1000);
   try {
-    return await load((value, max) => {
+    return await load((value, max, done = `${value} of ${max}`) => {
       shown.prepend(Object.assign(bar, { max, value }));
-      steps = `${value} of ${max}, `;
+      steps = `${done}, `;
     });
   } finally {
     clearInterval(timer);
     shown.remove();
   }
 }
+
+/** Shows how far the scan of a preview has come. @param {OnProgress} onProgress @param {number} percent */
+export const showScanned = (onProgress, percent) => onProgress(percent, 100, `${percent} % scanned`);
 
 /** The screen asks for a credential once, and not in each panel. @type {typeof errorView} */
 const explain = (error, again) =>

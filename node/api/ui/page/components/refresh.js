@@ -45,7 +45,7 @@ export function keepFresh(problems, round, explain = errorView) {
  * Refreshes a screen that has a single answer. Returns the places of its failure and of its notice.
  * @param {import('../core/scope.js').Scope} scope
  * @param {HTMLElement} content
- * @param {() => Promise<string[]>} load Fills the content, and returns why it is partial
+ * @param {(onProgress: import('./panel.js').OnProgress) => Promise<string[]>} load Fills the content, and returns why it is partial
  * @param {{ leastMs?: number, explain?: typeof errorView }} [options]
  */
 export function keepLoaded(scope, content, load, { leastMs, explain } = {}) {

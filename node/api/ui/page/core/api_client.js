@@ -8,6 +8,7 @@
 
 import { hasEnvironment, inEnvironment } from './environment.js';
 import { parseJson } from './json.js';
+import { afterPreviews, PREVIEWS } from './previews.js';
 import { sessionToken } from './token.js';
 import { read } from './url_state.js';
 
@@ -71,9 +72,10 @@ export class ApiError extends Error {
  * @param {string} path as in `/api/search`
  * @param {Record<string, string | number | undefined>} [params]
  * @param {unknown} [body] sent with POST: a file as it is, anything else as JSON
+ * @param {(preview: any) => void} [onPreview] Gets the partial results of a search or metrics query, once a second
  * @returns {Promise<any>}
  */
-export async function fetchJson(path, params = {}, body) {
+export async function fetchJson(path, params = {}, body, onPreview) {
   const { signal } = screen;
   // Drops undefined parameters.
   const given = JSON.parse(JSON.stringify(params));
@@ -89,6 +91,7 @@ export async function fetchJson(path, params = {}, body) {
     // Without this header, a 401 opens the browser's password prompt instead of the UI's token form.
     'X-Requested-With': 'fetch',
     ...(body ? { 'Content-Type': isFile ? 'application/octet-stream' : 'application/json' } : {}),
+    ...(onPreview && { Accept: `application/json, ${PREVIEWS}` }),
     ...(tenant && { 'X-Scope-OrgID': tenant }),
     ...(token && { Authorization: `Bearer ${token}` }),
   };
@@ -105,7 +108,8 @@ export async function fetchJson(path, params = {}, body) {
     throw signal.aborted ? error : new ApiError(0, 'The node does not answer.');
   };
   for (let tries = 1; ; tries += 1) {
-    const response = await fetch(`.${path}?${new URLSearchParams(given)}`, request).catch(unanswered);
+    const sent = fetch(`.${path}?${new URLSearchParams(given)}`, request);
+    const response = await sent.then((first) => afterPreviews(first, onPreview)).catch(unanswered);
     const text = (await response.text().catch(unanswered)).trim();
     if (response.ok) return answerOf(text, response, path === DIFF ? parseJson : JSON.parse);
     if (![429, 503].includes(response.status) || tries === TRIES_MAX) throw refusal(text, response);

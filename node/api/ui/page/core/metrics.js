@@ -1,6 +1,7 @@
 /** Client of the metrics API, and sums over its series. A sample covers the interval that ends at its time. */
 
 import { fetchJson } from './api_client.js';
+import { percentOf } from './previews.js';
 import { scalarOf } from './traceql.js';
 
 export const SERVICE = 'resource.service.name';
@@ -19,11 +20,14 @@ export const SERVICE = 'resource.service.name';
  * @param {Record<string, string | number>} when
  * @param {number} [step] seconds; without it there is one value for the whole window
  * @param {number} [exemplars] The most to return
+ * @param {(soFar: Measured, percent: number) => void} [onPreview] Gets the series of the spans that a long query has scanned
  * @returns {Promise<Measured & { lack: string, codes: string[], advice: string | null, exemplars: { labels: Series['labels'], value?: number, timestampMs: string }[] }>}
  */
-export async function queryMetrics(q, when, step, exemplars = 0) {
+export async function queryMetrics(q, when, step, exemplars = 0, onPreview) {
   // The API reads `exemplars=0` as its default, which costs reads.
-  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars: exemplars || 'false' });
+  const params = { q, ...when, step: step && `${step}s`, exemplars: exemplars || 'false' };
+  const show = onPreview && ((/** @type {any} */ preview) => onPreview(measured(preview), percentOf(preview)));
+  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, params, undefined, show);
   /** @type {any[]} */
   const examples = ((exemplars && answer.series) || []).flatMap((/** @type {any} */ one) => one.exemplars ?? []);
   return {

@@ -3,6 +3,7 @@
 /** @import { Window } from '../core/url_state.js' */
 /** @import { Found } from './results.js' */
 import { fetchJson } from '../core/api_client.js';
+import { percentOf } from '../core/previews.js';
 import { slowestFirst } from '../core/traceql.js';
 import { withColumns } from './columns.js';
 import { inSameSpan } from './filters.js';
@@ -26,6 +27,8 @@ export class Listing {
   #loading;
   /** Why answers were partial. @type {string[]} */
   lacks = [];
+  /** Called while the first page of a long search loads, whose certain traces are listed by then. @type {((percent: number) => void) | undefined} */
+  onPreview;
 
   /**
    * @param {object} search
@@ -70,7 +73,13 @@ export class Listing {
     const { order, spss } = this.search;
     const q = this.#withFields(query);
     const params = { q: order === 'slowest traces' ? slowestFirst(q) : q, limit: PAGE, spss, nanos: 'true', ...when };
-    const { traces = [], lack, cursor } = await fetchJson('/api/search', params);
+    /** @param {any} preview */
+    const show = (preview) => {
+      // The slowest spans are chosen from the answers of several searches.
+      if (order !== 'slowest spans') this.#add({ query, traces: (preview.traces ?? []).map(foundOf), lack: '' });
+      this.onPreview?.(percentOf(preview));
+    };
+    const { traces = [], lack, cursor } = await fetchJson('/api/search', params, undefined, this.onPreview && show);
     return { query, traces: traces.map(foundOf), lack, cursor };
   }
 

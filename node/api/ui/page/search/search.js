@@ -7,7 +7,7 @@
 import { changesLine, loadFindings } from '../components/changes.js';
 import { serviceLabel } from '../components/colour.js';
 import { attempt, errorView, partialNotice } from '../components/error_view.js';
-import { withProgress } from '../components/panel.js';
+import { showScanned, withProgress } from '../components/panel.js';
 import { keepFresh } from '../components/refresh.js';
 import { virtualList } from '../components/virtual_list.js';
 import { hasRoot, rethrowAbort } from '../core/api_client.js';
@@ -467,10 +467,16 @@ export function open(root, state, context) {
     else replace(sidebar, (shownFacets = facets(query, scope, ask)).content);
   }
 
-  async function load() {
+  /** @param {import('../components/panel.js').OnProgress} onProgress */
+  async function load(onProgress) {
     const slowestOrder = listsSpans && !isRunning ? 'slowest spans' : 'slowest traces';
     const mine = (listing = new Listing({ query, columns, window, listsSpans, spss, order: isSlowest ? slowestOrder : 'newest' }));
+    mine.onPreview = (percent) => {
+      showScanned(onProgress, percent);
+      if (mine === listing && mine.traces.length > 0) draw();
+    };
     const [added, fit] = await Promise.all([mine.loadMore(), fitted(state)]);
+    mine.onPreview = undefined;
     if (mine !== listing) return;
     range = fit ?? range;
     context.announce(`${counted(mine.traces.length, 'trace')} found`);

@@ -1,5 +1,6 @@
 /** The screen of a metrics query: the builder, and its answer as curves, a heatmap or a comparison. Each figure leads to its spans. */
 
+/** @import { OnProgress } from '../components/panel.js' */
 /** @import { Measured, Series } from '../core/metrics.js' */
 /** @import { Scope } from '../core/scope.js' */
 /** @import { Operand } from './metrics_query.js' */
@@ -7,6 +8,7 @@ import { changesLine, loadFindings } from '../components/changes.js';
 import { colourAt, colourOf, tone } from '../components/colour.js';
 import { adviceNote } from '../components/error_view.js';
 import { lineChart } from '../components/line_chart.js';
+import { showScanned } from '../components/panel.js';
 import { keepLoaded } from '../components/refresh.js';
 import { countCell, pagedTable } from '../components/tables.js';
 import { el, replace } from '../core/dom.js';
@@ -90,23 +92,35 @@ export function showSeries(root, q, scope, explain) {
   const notes = el('div.range');
   const content = el('div.part.answer', view.element);
 
-  /** @param {Scope} asked @param {string} [note] */
-  async function loadIn(asked, note) {
+  /** A refresh keeps the whole answer on the screen, and shows no previews. */
+  let hasAnswer = false;
+
+  /** @param {Scope} asked @param {OnProgress} onProgress @param {string} [note] */
+  async function loadIn(asked, onProgress, note) {
     const { params, seconds } = asked.window;
     const [askedMs, step] = [Date.now(), stepOf(seconds, 120)];
-    const totals = await queryMetrics(q, params);
-    const curves = isComparison ? totals : await queryMetrics(q, params, step);
+    const scans = isComparison ? 1 : 2;
+    /** @param {Series[]} [values] Those of the whole range, once their scan has ended @returns {Parameters<typeof queryMetrics>[4]} */
+    const preview = (values) => (soFar, percent) => {
+      showScanned(onProgress, Math.floor((percent + (values ? 100 : 0)) / scans));
+      if (hasAnswer || soFar.series.length === 0 || (isDistribution && !values)) return;
+      view.show(values ?? soFar.series, soFar, asked, step * 1000);
+      replace(notes, el('p.partial', { role: 'status' }, 'Partial: these numbers are of the spans that have been scanned so far.'));
+    };
+    const totals = await queryMetrics(q, params, undefined, 0, preview());
+    const curves = isComparison ? totals : await queryMetrics(q, params, step, 0, preview(totals.series));
+    hasAnswer = true;
     const isTotal = /^(count|sum)_/.test(operand.name) && others.length === 0;
     view.show(totals.series, isTotal ? finished(curves, askedMs) : curves, asked, step * 1000);
     replace(notes, !!note && el('p.soft', note), adviceNote(curves.advice));
     return [totals.lack, curves.lack];
   }
   // Only the node knows whether it can answer this query over a long range.
-  const load = () =>
-    loadIn(scope).catch((error) => {
+  const load = (/** @type {OnProgress} */ onProgress) =>
+    loadIn(scope, onProgress).catch((error) => {
       const note = rangeNote('This query', scope.window);
       if (error.status !== 400 || !note) throw error;
-      return loadIn(scope.during(allowed(scope.window)), note);
+      return loadIn(scope.during(allowed(scope.window)), onProgress, note);
     });
   const chart = chartOf(q);
   const alerts = keepLoaded(scope, content, load, { leastMs: REFRESH_MS, explain });

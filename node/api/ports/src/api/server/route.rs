@@ -12,6 +12,7 @@ use crate::api::answer::EncodedAnswer;
 use crate::api::answer::response::ApiBody;
 use crate::api::params::{Params, TempoQuery, percent_decode};
 use crate::api::run::Api;
+use crate::api::run::previews::Previews;
 use backend::api_error::{ApiError, Kind};
 use net::Received;
 
@@ -48,6 +49,8 @@ pub(super) struct Routed<'a> {
     pub(super) query: Option<&'a str>,
     /// The decoded text for each `{name}` of the pattern.
     pub(super) arguments: &'a [String],
+    /// `None` unless the client asks for previews.
+    pub(super) previews: Option<&'a Previews>,
 }
 
 impl Routed<'_> {

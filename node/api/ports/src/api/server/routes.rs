@@ -56,7 +56,7 @@ static ROUTES: &[Route] = &[
     .for_views()
     .naming_ignored(TempoQuery::TraceV2),
     Route::get("/api/search", READ, |api, request| {
-        later(api.search(request.headers, request.query))
+        later(api.search(request.headers, request.query, request.previews))
     })
     .for_views()
     .naming_ignored(TempoQuery::Search),
@@ -81,12 +81,12 @@ static ROUTES: &[Route] = &[
     .for_views()
     .naming_ignored(TempoQuery::Tags),
     Route::get("/api/metrics/query_range", READ, |api, request| {
-        later(api.metrics(Shape::Range, request.headers, request.query))
+        later(api.metrics(Shape::Range, request.headers, request.query, request.previews))
     })
     .for_views()
     .naming_ignored(TempoQuery::MetricsRange),
     Route::get("/api/metrics/query", READ, |api, request| {
-        later(api.metrics(Shape::Instant, request.headers, request.query))
+        later(api.metrics(Shape::Instant, request.headers, request.query, request.previews))
     })
     .for_views()
     .naming_ignored(TempoQuery::MetricsInstant),
