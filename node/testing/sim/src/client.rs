@@ -81,6 +81,7 @@ pub(crate) struct Tally {
     pub(crate) complete_answers: u64,
     pub(crate) partial_answers: u64,
     pub(crate) failed_answers: u64,
+    pub(crate) row_groups_on_scanners: u64,
 }
 
 pub(crate) struct Clients {

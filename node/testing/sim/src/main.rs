@@ -59,6 +59,7 @@ mod net;
 mod ownership;
 mod questions;
 mod run;
+mod scanners;
 mod scenario;
 mod seed_runner;
 mod spans;

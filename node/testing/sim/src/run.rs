@@ -29,6 +29,7 @@ use crate::bucket::Bucket;
 use crate::client::{Clients, Tally};
 use crate::machine::{Environment, Machine, Request, address_of};
 use crate::net::Net;
+use crate::scanners::Scanners;
 use crate::scenario::{Event, Scenario};
 use crate::world::World;
 
@@ -66,13 +67,14 @@ impl std::fmt::Display for Outcome {
         write!(
             f,
             "seed {seed}: {} s, {} batches stored, {} retried, answers {} complete {} partial {} failed, \
-             {events} events {hash:016x}: ",
+             {} row groups on scanners, {events} events {hash:016x}: ",
             simulated_millis / 1000,
             tally.acknowledged,
             tally.retries,
             tally.complete_answers,
             tally.partial_answers,
             tally.failed_answers,
+            tally.row_groups_on_scanners,
         )?;
         match violation {
             None => f.write_str("ok"),
@@ -86,6 +88,7 @@ struct Run {
     net: Net,
     bucket: Bucket,
     machines: Vec<Machine>,
+    scanners: Scanners,
     clients: Clients,
     scenario: Scenario,
     /// Nodes whose disks are gone.
@@ -145,6 +148,7 @@ fn run_cluster(seed: u64, world: Arc<World>) -> anyhow::Result<Tally> {
     let machines = (0..scenario.machines).map(|place| Machine::new(place, environment.clone()));
     let mut run = Run {
         machines: machines.collect::<anyhow::Result<_>>()?,
+        scanners: Scanners::new(environment.clone()),
         clients: Clients::new(Arc::clone(&world), seed)?,
         world: Arc::clone(&world),
         net,
@@ -157,7 +161,10 @@ fn run_cluster(seed: u64, world: Arc<World>) -> anyhow::Result<Tally> {
     world.note("scenario", &format!("{:?}", run.scenario));
     seeded_bugs::former_release::set(seed.is_multiple_of(UPGRADED_SEEDS));
     run.execute()?;
-    Ok(run.clients.tally)
+    Ok(Tally {
+        row_groups_on_scanners: run.scanners.row_groups,
+        ..run.clients.tally
+    })
 }
 
 fn settings_of(scenario: &Scenario) -> anyhow::Result<settings::NodeSettings> {
@@ -173,6 +180,7 @@ memory: {{heads: 64MiB, column_cache: 8MiB, block_cache: 8MiB}}
 compaction: {{interval: {merges}, row_group_spans: 8}}
 retention: {{interval: {collects}, orphan_age: 1h}}
 query: {{threads: 1, share_after: 0s}}
+scanners: {{spans_min: 1}}
 span_metrics: {{defaults: {{processors: [span-metrics, service-graphs]}}}}
 ",
         scenario.machines, scenario.replicas, scenario.shards, scenario.follows_nodes, scenario.flush_millis
@@ -245,6 +253,7 @@ impl Run {
         for machine in &mut self.machines {
             machine.tick();
         }
+        self.scanners.tick();
         self.clients.tick(&self.machines);
         if self.world.now_millis().is_multiple_of(catalog_growth::SAMPLE_MILLIS) {
             self.check_catalog_growth();
@@ -447,6 +456,8 @@ impl Run {
         if self.scenario.has_rules && !self.is_over() {
             self.erase_and_thin()?;
         }
+        // The remaining parts are about the nodes alone, and some last for hours.
+        self.scanners.stop();
         if self.scenario.deposes_a_leader && !self.is_over() {
             self.query_a_deposed_leader()?;
         }
