@@ -25,7 +25,6 @@
 //! Out of scope: deleting blocks past their retention (`shard::deletion::retention`), timers and the log's files (`datastore`).
 
 mod bucket_copies;
-mod copies;
 mod eraser;
 mod erasures;
 mod jobs;
@@ -35,6 +34,7 @@ mod probes;
 mod scanner;
 pub mod shared_objects;
 mod sorted;
+mod split_traces;
 mod stale_words;
 mod suspects;
 mod thinner;

@@ -22,8 +22,8 @@ use shard::indexes::long_traces::oldest_unjoined;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
 
 use crate::{
-    HOUR_NANOS, Host, LOST_CLASSIFICATION, classification_of, copies, is_large, kept, long_traces_among, nanos, pause,
-    percent, reads_classification, tombstones,
+    HOUR_NANOS, Host, LOST_CLASSIFICATION, classification_of, is_large, kept, long_traces_among, nanos, pause, percent,
+    reads_classification, split_traces, tombstones,
 };
 
 /// Finds blocks that are due, and thins them. Used on the ring's leader.
@@ -306,7 +306,7 @@ impl Thinner {
         if !is_allowed() {
             return Ok(None);
         }
-        if let Some(other) = copies::block_to_merge_with(host, &record).await? {
+        if let Some(other) = split_traces::block_to_merge_with(host, &record).await? {
             drop(claim);
             // A later round lists the merged block, or this one again if the other was busy.
             if let Some(claim) = compactor.claim_merge([record, other]) {

@@ -7,8 +7,8 @@
 //! answer        = stored tables + corrections
 //! ```
 //! The sum telescopes to f(whole trace) for any number of pieces. Live spans come last, and their leader corrects them.
-//! `overlap` finds the blocks that share traces, `counting` reads their pieces, and `measures` has each f. `seams` and
-//! `outdated` keep a correction in use while merges go on.
+//! `planning` finds the blocks that share traces, `long_traces` those that lie hours apart, `counting` reads their pieces, and
+//! `measures` has each f. `seams` and `outdated` keep a correction in use while merges go on.
 //!
 //! Invariants:
 //! - A query uses every cached correction. It computes the others only if the catalog shows that they are cheap enough.
@@ -17,6 +17,7 @@
 //! - Nothing is stored, so a mistake never becomes permanent.
 
 mod counting;
+mod long_traces;
 pub(crate) mod measures;
 mod outdated;
 mod overlap;
@@ -28,8 +29,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use catalog::BlockRecord;
 use futures::StreamExt as _;
-use model::{BlockId, TenantId};
+use model::{BlockId, TenantId, TraceId};
 use query::budget::Limits;
 use query::codec::{Codec, Malformed, decode};
 use query::reason::{Code, Reason};
@@ -37,11 +39,11 @@ use query::source::TimeRange;
 use shard::read::cache::{Key, Kind, Pool, Stored};
 
 use self::counting::Failure;
+use self::long_traces::LongTraceIndex;
 use self::measures::{CountsMeasure, DependenceMeasure, Measure, QUICK_COST_MAX};
 use self::outdated::Outdated;
 pub(crate) use self::overlap::Overlap;
 use self::overlap::cost_of;
-use self::planning::LongTraceIndex;
 pub(crate) use self::planning::TailCounting;
 use crate::caches::shared_traces::PartKey;
 use crate::context::QueryContext;
@@ -70,6 +72,8 @@ pub(crate) struct Corrections<T> {
     pub(crate) list: Vec<Correction<T>>,
     /// The time from which some are missing, in unix nanoseconds.
     pub(crate) provisional_from: Option<u64>,
+    /// See [`Corrector::thinned_pieces_until`]. Only the coordinating node finds it.
+    pub(crate) thinned_pieces_until: Option<u64>,
 }
 
 impl<T: Codec> Codec for Correction<T> {
@@ -92,7 +96,11 @@ impl<T: Codec> Codec for Corrections<T> {
 
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
         let (list, provisional_from) = Codec::read(from)?;
-        Ok(Self { list, provisional_from })
+        Ok(Self {
+            list,
+            provisional_from,
+            thinned_pieces_until: None,
+        })
     }
 }
 
@@ -115,6 +123,7 @@ impl<T: Codec> Corrections<T> {
     pub(crate) fn add(&mut self, other: Self) {
         self.list.extend(other.list);
         self.provisional_from = earlier(self.provisional_from, other.provisional_from);
+        self.thinned_pieces_until = self.thinned_pieces_until.max(other.thinned_pieces_until);
     }
 }
 
@@ -127,6 +136,14 @@ pub(crate) fn provisional_note(unix_nanos: u64) -> Reason {
     Code::Provisional.because(format!(
         "the numbers from {} on are provisional, because some traces are still counted in separate pieces",
         rfc3339(unix_nanos - unix_nanos % SECOND_NANOS)
+    ))
+}
+
+/// The mark of an answer with long traces that thinning may have dropped before this time.
+pub(crate) fn thinned_pieces_note(code: Code, unix_nanos: u64) -> Reason {
+    code.because(format!(
+        "before {} traces are thinned, so a dropped trace that lasted over an hour is counted in separate pieces",
+        rfc3339(unix_nanos)
     ))
 }
 
@@ -229,8 +246,10 @@ impl<'a> Corrector<'a> {
             of_merged = Box::pin(self.use_former(&**measure, of_merged, &mut found)).await;
         }
         // Each group is computed entirely or not at all, because a part of it would take time and leave the answer provisional.
-        for (group, cost_min) in [(of_merged, 0), (of_unmerged, self.flushed_cost)] {
-            if cost_of(&group).max(cost_min) > M::cost_max(self.limits()) {
+        let affords_merged = cost_of(&of_merged) <= M::merged_cost_max(self.limits());
+        let affords_unmerged = cost_of(&of_unmerged).max(self.flushed_cost) <= M::cost_max(self.limits());
+        for (group, is_affordable) in [(of_merged, affords_merged), (of_unmerged, affords_unmerged)] {
+            if !is_affordable {
                 for overlap in group {
                     match self.outdated(&**measure, &overlap) {
                         Some(outdated) => self.use_outdated::<M>(overlap, outdated, &mut found),
@@ -405,4 +424,18 @@ pub async fn prepare(snapshot: &Snapshot, due_until: u64, context: &QueryContext
             bytes += (of_counts.bytes + of_dependence.bytes) as u64;
         }
     }
+}
+
+/// The traces that two blocks of the snapshot may share, ascending and with false positives.
+///
+/// Errors: the reason why one of the blocks is unreadable.
+#[boxed::future]
+pub async fn traces_of_both(
+    blocks: [&Arc<BlockRecord>; 2],
+    snapshot: &Snapshot,
+    context: &QueryContext,
+) -> Result<Arc<[TraceId]>, String> {
+    let corrector = Corrector::new(snapshot, TimeRange::ALWAYS, context);
+    let found = corrector.with_traces(Overlap::of_pair(blocks)).await;
+    Ok(found.map_err(|Failure(reason)| reason)?.traces.unwrap_or_default())
 }

@@ -21,16 +21,10 @@ const RULES: &str =
     "retention: 400d, thin_after: 48h, keep: ['{ status = error }', '{ traceDuration > 2s }'], keep_percent: 1";
 const ERRORS: &str = "retention: 400d, thin_after: 48h, keep: ['{ status = error }']";
 
-/// 10,000 traces in one hour, their roots in one block and their children in another; 0 to 99 have errors, 90 to 139 are slow.
+/// 10,000 traces in one hour, whose roots and children are in different blocks; 0 to 99 have errors, 90 to 139 are slow.
 async fn shop(limits: &str) -> Node {
     let mut node = Node::new(limits);
     let second = |trace: u32| u64::from(trace) * 3_500 / 10_000;
-    node.flush(
-        &(0..10_000)
-            .map(|trace| span_of(trace, 0, second(trace), 1))
-            .collect::<Vec<_>>(),
-    )
-    .await;
     let child = |trace: u32| {
         let delay = if (90..140).contains(&trace) { 3 } else { 0 };
         let mut child = span_of(
@@ -44,7 +38,11 @@ async fn shop(limits: &str) -> Node {
             .extend((trace < 100).then(|| text("stack", "at".repeat(500))));
         child
     };
-    node.flush(&(0..10_000).map(child).collect::<Vec<_>>()).await;
+    for half in [0..5_000, 5_000..10_000] {
+        let roots = half.clone().map(|trace| span_of(trace, 0, second(trace), 1));
+        node.flush(&Vec::from_iter(roots)).await;
+        node.flush(&Vec::from_iter(half.map(child))).await;
+    }
     node
 }
 

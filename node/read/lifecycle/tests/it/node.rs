@@ -130,7 +130,7 @@ impl JobRunner for TestHost {
             let (host, compactor) = (self, self.fixture.compactor());
             let merger = compactor.merger();
             match job {
-                JobSpec::Merge { .. } => merger.run(job).await,
+                JobSpec::Settle { .. } => merger.run(job).await,
                 _ => RuleJobs { host, merger }.run(job).await,
             }
         })
@@ -244,8 +244,13 @@ impl Node {
         } else if let Some(claim) = self.thinner.next_planned(compactor) {
             let before = host.catalog().view();
             self.thinner.thin(host, compactor, runner, claim).await;
-            if let Some(thinned) = &host.thinned_spans {
-                let (after, tenant) = (host.catalog().view(), &host.fixture.tenant);
+            let (after, tenant) = (host.catalog().view(), &host.fixture.tenant);
+            // The step may have merged the block with another one instead.
+            let mut new = after
+                .blocks_of(tenant)
+                .filter(|record| before.block(record.id).is_none());
+            let has_thinned = new.any(|record| record.extent.is_thinned);
+            if let Some(thinned) = host.thinned_spans.as_ref().filter(|_| has_thinned) {
                 let mut replaced = Vec::from_iter(before.blocks_of(tenant).cloned());
                 replaced.retain(|record| after.block(record.id).is_none());
                 let snapshot = Snapshot::of_blocks(Arc::new(before.only(&replaced)), tenant);

@@ -126,16 +126,14 @@ async fn expired_spans_leave_an_object_that_a_tenant_with_a_longer_retention_sha
     assert_eq!(node.stored().await.len(), 1);
 }
 
-/// Two blocks, each with a part of the traces 0 and 1 and with an error of its own.
+/// Two blocks, each with a part of the traces 0 and 1 and with an error of its own. They lie too far apart to be merged first.
 async fn two_parts(node: &mut Node) {
     node.flush(&[span_of(0, 0, 0, 1), span_of(1, 0, 0, 8), span_of(2, 0, 0, 8)])
         .await;
-    node.flush(&[
-        span_of(0, 1, 1_800, 4),
-        span_of(1, 1, 1_800, 1),
-        span_of(3, 0, 1_800, 8),
-    ])
-    .await;
+    node.jump_to(4 * HOUR);
+    let late = 4 * HOUR / SECOND;
+    node.flush(&[span_of(0, 1, late, 4), span_of(1, 1, late, 1), span_of(3, 0, late, 8)])
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,7 +141,7 @@ async fn the_later_blocks_of_a_trace_follow_the_verdict_of_the_first_even_under_
     let rules = |keep: &str| format!("thin_after: 48h, keep: ['{keep}']");
     let mut node = Node::new(&rules(r#"{ status = error && rootName != "op-1" }"#));
     two_parts(&mut node).await;
-    node.run_until(49 * HOUR + SECOND).await;
+    node.run_until(51 * HOUR).await;
     assert_eq!(node.stored().await[&id(0)], 1, "the first block is thinned");
     node.configure(&rules(r#"{ status = error && name = "op-1" }"#));
     let mut node = Node::restarted(node.host);

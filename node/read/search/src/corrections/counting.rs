@@ -70,6 +70,16 @@ pub(super) async fn correction<M: Measure>(
     .await
 }
 
+pub(super) async fn open(
+    record: &Arc<BlockRecord>,
+    snapshot: &Snapshot,
+    context: &QueryContext,
+) -> Result<Arc<OpenBlock>, Failure> {
+    let opening = context.blocks.open_for_scan(&snapshot.view, record);
+    let opened = Box::pin(opening).await;
+    opened.map_err(|error| Failure(unreadable(record, &error)))
+}
+
 /// The ids of a block's traces that `is_wanted` accepts. They are in no order, and may repeat.
 pub(super) async fn trace_ids(
     record: &Arc<BlockRecord>,
@@ -77,13 +87,11 @@ pub(super) async fn trace_ids(
     snapshot: &Snapshot,
     context: &QueryContext,
 ) -> Result<Vec<TraceId>, Failure> {
-    let failure = |error: shard::Error| Failure(unreadable(record, &error));
-    let opening = context.blocks.open_for_scan(&snapshot.view, record);
-    let open = Box::pin(opening).await.map_err(failure)?;
+    let open = open(record, snapshot, context).await?;
     let mut wanted = Vec::new();
     for group in 0..open.index().fences().len() {
         let ids = open.block().trace_ids(group).await;
-        let ids = ids.map_err(|error| failure(error.into()))?;
+        let ids = ids.map_err(|error| Failure(unreadable(record, &error.into())))?;
         wanted.extend(ids.into_iter().filter(&is_wanted));
     }
     Ok(wanted)
@@ -130,13 +138,13 @@ pub(super) async fn on_query_thread<T: Send + 'static>(
 }
 
 impl PieceReader {
-    /// Passes the side's pieces of the ascending `traces` to `visit`, joined and folded. Returns the blocks that may hold any.
+    /// Passes the side's pieces of the ascending `traces` to `visit`, joined and folded.
     pub(super) fn visit(
         &self,
         side: &Side,
         traces: &[TraceId],
         visit: &mut dyn FnMut(&dyn Chunk) -> query::Result<()>,
-    ) -> Result<Vec<Arc<OpenBlock>>, Failure> {
+    ) -> Result<(), Failure> {
         let Self {
             context, fetch_context, ..
         } = self;
@@ -176,7 +184,6 @@ impl PieceReader {
             },
         };
         let stats = joiner.run(traces, visit)?;
-        Failure::unless_empty(stats.missing)?;
-        Ok(open.blocks.clone())
+        Failure::unless_empty(stats.missing)
     }
 }

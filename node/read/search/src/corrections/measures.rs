@@ -20,6 +20,9 @@ use crate::context::QueryContext;
 const ROW_BYTES: u64 = 32;
 /// Corrections of up to this cost take a fraction of a second.
 pub(super) const QUICK_COST_MAX: u64 = 2_000_000;
+/// A screen waits for corrections of up to this cost if it would otherwise be provisional for more than the last minutes. That
+/// happens for a moment after a merge of large blocks, until the next merge has joined its seam with the others.
+const AWAITED_COST_MAX: u64 = 16 * QUICK_COST_MAX;
 
 /// A way of counting in which different traces add up.
 pub(crate) trait Measure: Send + Sync + 'static {
@@ -31,6 +34,11 @@ pub(crate) trait Measure: Send + Sync + 'static {
     /// The most work that one query spends on corrections that are not cached, in decoded rows.
     fn cost_max(limits: &Limits) -> u64 {
         limits.bytes_max / ROW_BYTES
+    }
+
+    /// [`Measure::cost_max`] for merged blocks.
+    fn merged_cost_max(limits: &Limits) -> u64 {
+        Self::cost_max(limits)
     }
 
     /// Counts each trace of the chunk as a whole trace.
@@ -65,6 +73,10 @@ impl Measure for CountsMeasure {
     fn cost_max(limits: &Limits) -> u64 {
         // A screen asks for many counts at once.
         QUICK_COST_MAX.min(limits.bytes_max / ROW_BYTES)
+    }
+
+    fn merged_cost_max(limits: &Limits) -> u64 {
+        AWAITED_COST_MAX.min(limits.bytes_max / ROW_BYTES)
     }
 
     fn add(&self, sum: &mut Counts, chunk: &dyn Chunk, budget: &Budget) -> query::Result<()> {

@@ -49,14 +49,11 @@ pub(super) struct Outdated {
 }
 
 impl Last {
-    /// Without its correction. `None` if the spans in the overlap's seams cannot be compared.
+    /// Without its correction. `None` while the overlap's traces are not known.
     fn of(overlap: &Overlap) -> Option<Self> {
         let earlier = &overlap.sides.first()?.blocks;
-        let seam_spans = match &overlap.seam_spans {
-            Some(spans) => HashesByTime::of(spans),
-            None if overlap.traces.is_none() || earlier.iter().any(|record| record.is_seam()) => return None,
-            None => HashesByTime::default(),
-        };
+        overlap.traces.as_ref()?;
+        let seam_spans = HashesByTime::of(overlap.seam_spans.as_deref().unwrap_or_default());
         let others = earlier.iter().filter(|record| !record.is_seam());
         Some(Self {
             correction: None,

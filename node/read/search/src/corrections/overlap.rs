@@ -62,12 +62,26 @@ pub(crate) struct Overlap {
 }
 
 impl Overlap {
+    pub(super) fn of_pair(blocks: [&Arc<BlockRecord>; 2]) -> Self {
+        Self {
+            sides: blocks.map(|record| Side::of_blocks(vec![Arc::clone(record)])).into(),
+            traces: None,
+            seam_spans: None,
+            own: None,
+            is_unmerged: false,
+        }
+    }
+
     pub(super) fn blocks(&self) -> impl Iterator<Item = &Arc<BlockRecord>> {
         self.sides.iter().flat_map(|side| &side.blocks)
     }
 
     fn parts(&self) -> impl Iterator<Item = &LivePart> {
         self.sides.iter().flat_map(|side| &side.parts)
+    }
+
+    pub(crate) fn has_live_spans(&self) -> bool {
+        self.parts().next().is_some()
     }
 
     pub(super) fn is_empty(&self) -> bool {

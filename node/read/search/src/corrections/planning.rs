@@ -1,21 +1,18 @@
-//! Finds the overlaps of a window: between blocks, of long traces, and between live spans and blocks.
+//! Finds the overlaps of a window: between blocks, and between live spans and blocks.
 //!
 //! Blocks have an order, and each one is corrected against those before it. Seams come early and flushed blocks last, so that a
-//! new flush or a new seam changes few corrections of large blocks. A long trace is left out of those overlaps. The long traces
-//! that end in one hour have an overlap of their own, in which each block is a side.
+//! new flush or a new seam changes few corrections of large blocks. Long traces are left out of those overlaps, and have their
+//! own ([`super::long_traces`]).
 //!
 //! Invariant: an overlap does not depend on the window, so that all queries share its correction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use block::long_traces::{LongTrace, LongTraceList};
 use catalog::BlockRecord;
-use futures::StreamExt as _;
 use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TraceId};
 use query::source::TimeRange;
-use shard::indexes::long_traces::LongTraces;
 use shard::live::head::Tail;
 use shard::read::blocks::Probes;
 use shard::read::cache::{Key, Kind, Stored};
@@ -26,10 +23,9 @@ use super::measures::Measure;
 use super::overlap::{LivePart, Overlap, Side};
 use super::seams::{self, SeamSpans};
 use crate::caches::shared_traces::{FilteredBlock, of_pair, sharing_pairs};
-use crate::plan::long_traces::{holders_of, overdue_since};
+use crate::plan::long_traces::holders_of;
 use crate::plan::opening::{few_listed, read_filters};
 use crate::plan::tail_parts::{TailPart, live_times, shared_by_parts, shared_with_blocks, tail_parts};
-use crate::plan::{parts, trace_rates};
 use crate::snapshot::Snapshot;
 
 /// How the uncorrected answer has counted the live tables and spooled blocks of a snapshot.
@@ -37,43 +33,6 @@ use crate::snapshot::Snapshot;
 pub(crate) enum TailCounting {
     Together,
     EachAlone,
-}
-
-/// A tenant's long traces.
-#[derive(Debug, Default)]
-pub(super) struct LongTraceIndex {
-    lists: Vec<Arc<LongTraceList>>,
-    /// Ascending.
-    ids: Vec<TraceId>,
-}
-
-impl LongTraceIndex {
-    fn traces(&self) -> impl Iterator<Item = &LongTrace> {
-        self.lists.iter().flat_map(|list| &list.traces)
-    }
-
-    /// The traces by the hour in which they end, without the hours that have no trace with a part in `window`.
-    fn by_hour(&self, window: TimeRange) -> Vec<LongTraces> {
-        let mut all = Vec::from_iter(self.traces());
-        all.sort_by_key(|trace| trace.id);
-        let mut hours = BTreeMap::<u64, Vec<&LongTrace>>::new();
-        // Several lists may have parts of one trace.
-        for entries in all.chunk_by(|one, next| one.id == next.id) {
-            let ends = entries.iter().filter_map(|entry| entry.times.latest_until(u64::MAX));
-            let hour = ends.max().unwrap_or(0) / JOINED_WITHIN_NANOS;
-            hours.entry(hour).or_default().extend(entries.iter().copied());
-        }
-        let mut groups = Vec::new();
-        for traces in hours.into_values() {
-            let mut times = traces.iter().map(|trace| &trace.times);
-            if times.any(|times| times.overlaps(window.start_unix_nanos, window.end_unix_nanos)) {
-                groups.push(LongTraces::from_iter(
-                    traces.iter().map(|trace| (trace.id, &trace.times)),
-                ));
-            }
-        }
-        groups
-    }
 }
 
 /// The traces that a block shares with some earlier blocks.
@@ -175,62 +134,12 @@ fn with_earlier_blocks(
 }
 
 impl Corrector<'_> {
-    /// Also corrects the traces whose pieces lie over an hour apart. Call it before the overlaps are listed.
-    pub(crate) async fn include_long_traces(&mut self) {
-        let snapshot = self.snapshot;
-        let reading = self.context.blocks.long_traces(&snapshot.view, &snapshot.tenant, 0);
-        let lists = Box::pin(reading).await;
-        if lists.is_err() || overdue_since(snapshot).is_some() {
-            self.mark_from(0);
-        }
-        self.long.lists = lists.unwrap_or_default();
-        self.long.ids = self.long.traces().map(|trace| trace.id).collect();
-        self.long.ids.sort();
-        self.long.ids.dedup();
-    }
-
-    /// [`Corrector::include_long_traces`] for an answer that counts each span by itself. Copies of a span have the same time, so
-    /// only a part of a span, or the sampling rate of a root, can change such an answer from over an hour away.
-    pub(crate) async fn include_distant_parts(&mut self) {
-        let provisional_from = self.provisional_from;
-        self.include_long_traces().await;
-        self.provisional_from = provisional_from;
-        if self.long.ids.is_empty() {
-            return;
-        }
-        let (start, end) = (self.window.start_unix_nanos, self.window.end_unix_nanos);
-        let inside = LongTraces::of(&self.long.lists, |trace| trace.times.overlaps(start, end));
-        let holders = holders_of(&inside, self.snapshot);
-        let with_parts = parts::with_parts(self.snapshot, holders.clone(), self.context);
-        let has_parts =
-            with_parts.boxed().next().await.is_some() || parts::tails_have_parts(self.snapshot, self.context).await;
-        if !has_parts && !trace_rates::may_be_in_tails_or(holders, self.snapshot, self.context).await {
-            self.long = LongTraceIndex::default();
-        }
-    }
-
     /// The overlaps between blocks that can change the window. A scan has already joined the traces of the blocks `joined`.
     pub(crate) fn overlaps_of_blocks(&self, joined: &BTreeSet<BlockId>) -> Vec<Overlap> {
         let near = self.window.widened(JOINED_WITHIN_NANOS);
         let mut overlaps = with_earlier_blocks(self.snapshot, |record| is_inside(record, near), joined);
         overlaps.retain(|overlap| overlap.blocks().any(|record| is_inside(record, self.window)));
-        for long in self.long.by_hour(self.window) {
-            let mut alone = holders_of(&long, self.snapshot);
-            let together = Vec::from_iter(alone.extract_if(.., |record| joined.contains(&record.id)));
-            let mut sides = Vec::from_iter(alone.into_iter().map(|record| Side::of_blocks(vec![record])));
-            if !together.is_empty() {
-                sides.push(Side::of_blocks(together));
-            }
-            let mut traces = Vec::from_iter(long.ids().copied().filter(|trace| !self.is_hidden(trace)));
-            traces.sort_unstable();
-            overlaps.push(Overlap {
-                sides,
-                traces: Some(traces.into()),
-                seam_spans: None,
-                is_unmerged: false,
-                own: None,
-            });
-        }
+        overlaps.extend(self.overlaps_of_long_traces(joined));
         overlaps
     }
 
@@ -280,15 +189,7 @@ impl Corrector<'_> {
         Some(of_tails(snapshot, holders, traces, counting))
     }
 
-    fn live_long_traces(&self) -> LongTraces {
-        let mut live = BTreeSet::new();
-        for (_, part) in tail_parts(self.snapshot).take_while(|_| !self.long.ids.is_empty()) {
-            live.extend(part.held_of(&self.snapshot.tenant, self.long.ids.iter().copied()));
-        }
-        LongTraces::of(&self.long.lists, |trace| live.contains(&trace.id))
-    }
-
-    fn is_hidden(&self, trace: &TraceId) -> bool {
+    pub(super) fn is_hidden(&self, trace: &TraceId) -> bool {
         self.snapshot.hidden.binary_search(trace).is_ok()
     }
 
@@ -321,7 +222,7 @@ impl Corrector<'_> {
         overlap.sides[0]
             .blocks
             .retain(|record| sharing.holders.contains(&record.id));
-        let is_left_out = |trace: &TraceId| self.is_hidden(trace) || self.long.ids.binary_search(trace).is_ok();
+        let is_left_out = |trace: &TraceId| self.is_hidden(trace) || self.long.contains(trace);
         overlap.seam_spans.clone_from(&sharing.seam_spans);
         let traces = sharing.traces.iter().copied().filter(|trace| !is_left_out(trace));
         overlap.with_only(traces.collect())

@@ -7,14 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::BlockRecord;
-use model::column::Cell;
-use model::{BlockId, TraceId};
+use model::column::{Cell, Rows};
+use model::{BlockId, Scope, TraceId};
 use query::source::{Chunk, ColumnRead, ColumnRef};
-use shard::read::blocks::OpenBlock;
 use shard::read::cache::{Key, Kind, Stored};
 use twox_hash::XxHash3_64;
 
-use super::counting::{Failure, on_query_thread, trace_ids};
+use super::counting::{self, Failure, on_query_thread};
 use super::overlap::Side;
 use crate::context::QueryContext;
 use crate::snapshot::Snapshot;
@@ -63,11 +62,11 @@ struct SeamKey(BlockId);
 
 impl Key for SeamKey {
     /// Ascending by trace.
-    type Value = Option<Arc<[SeamSpans]>>;
+    type Value = Arc<[SeamSpans]>;
     const KIND: Kind = Kind::SharedTraces;
 
     fn heap_bytes(&self, spans: &Self::Value) -> usize {
-        spans.as_deref().map_or(0, size_of_val)
+        size_of_val(&**spans)
     }
 
     fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
@@ -75,8 +74,7 @@ impl Key for SeamKey {
     }
 }
 
-/// The spans that the seams have of these traces. `None` if there is no seam, or if one has parts of spans: a merge folds those
-/// into their spans, which changes the spans but not their ids.
+/// The spans that the seams have of these traces. `None` if there is no seam.
 pub(super) async fn spans_of(
     seams: &[Arc<BlockRecord>],
     traces: &[TraceId],
@@ -86,9 +84,7 @@ pub(super) async fn spans_of(
     let mut found = Vec::new();
     for seam in seams {
         let reading = Box::pin(read(seam, snapshot, context));
-        let Some(all) = context.caches.get_or_load(SeamKey(seam.id), reading).await? else {
-            return Ok(None);
-        };
+        let all = context.caches.get_or_load(SeamKey(seam.id), reading).await?;
         for trace in traces {
             let from = all.partition_point(|spans| spans.trace < *trace);
             found.extend(all[from..].iter().take_while(|spans| spans.trace == *trace));
@@ -101,38 +97,70 @@ async fn read(
     seam: &Arc<BlockRecord>,
     snapshot: &Snapshot,
     context: &QueryContext,
-) -> Result<Option<Arc<[SeamSpans]>>, Failure> {
-    let mut traces = trace_ids(seam, |_| true, snapshot, context).await?;
+) -> Result<Arc<[SeamSpans]>, Failure> {
+    let open = counting::open(seam, snapshot, context).await?;
+    let has_parts = open.index().may_add_to_spans() || open.index().has_folded_parts();
+    let mut traces = counting::trace_ids(seam, |_| true, snapshot, context).await?;
     traces.sort_unstable();
     traces.dedup();
     let side = Side::of_blocks(vec![Arc::clone(seam)]);
     on_query_thread(snapshot, context, move |reader| {
         let mut hashes = BTreeMap::new();
-        let opened = reader.visit(&side, &traces, &mut |chunk| add_hashes(chunk, &mut hashes))?;
-        let has_parts = |block: &Arc<OpenBlock>| block.index().may_add_to_spans() || block.index().has_folded_parts();
+        reader.visit(&side, &traces, &mut |chunk| add_hashes(chunk, has_parts, &mut hashes))?;
         let spans = hashes
             .into_iter()
             .map(|((trace, interval), hash)| SeamSpans { trace, interval, hash });
-        Ok((!opened.iter().any(has_parts)).then(|| spans.collect()))
+        Ok(spans.collect())
     })
     .await
 }
 
-fn add_hashes(chunk: &dyn Chunk, hashes: &mut BTreeMap<(TraceId, u32), u64>) -> query::Result<()> {
+fn add_hashes(chunk: &dyn Chunk, has_parts: bool, hashes: &mut BTreeMap<(TraceId, u32), u64>) -> query::Result<()> {
+    let mut columns = vec![ColumnRef::SpanId, ColumnRef::Kind, ColumnRef::Status];
+    // A merge folds parts into their span, which changes these columns but not the span's id.
+    if has_parts {
+        columns.extend([ColumnRef::Duration, ColumnRef::Unfinished, ColumnRef::Events]);
+        let keys = chunk.attribute_keys(Scope::Span)?.into_iter();
+        columns.extend(keys.map(|key| ColumnRef::Attribute(Scope::Span, key)));
+    }
     let traces = chunk.traces()?;
-    let ids = chunk.read_column(ColumnRead::all(&ColumnRef::SpanId))?;
-    let kinds = chunk.read_column(ColumnRead::all(&ColumnRef::Kind))?;
-    let statuses = chunk.read_column(ColumnRead::all(&ColumnRef::Status))?;
+    let hash_of_trace = |ordinal: &u32| XxHash3_64::oneshot(&traces.ids[*ordinal as usize].0);
+    let mut of_rows = Vec::from_iter(traces.ordinals.iter().map(hash_of_trace));
+    for column in &columns {
+        add_column(chunk, column, &mut of_rows)?;
+    }
     let starts = chunk.read_column(ColumnRead::all(&ColumnRef::Start))?;
-    for (row, ordinal) in (0..).zip(traces.ordinals) {
+    for ((row, ordinal), hash) in (0..).zip(traces.ordinals).zip(of_rows) {
         let trace = traces.ids[*ordinal as usize];
-        let mut span = [0; 26];
-        span[..16].copy_from_slice(&trace.0);
-        span[16..24].copy_from_slice(&Cell::at(&ids, row).id());
-        span[24..].copy_from_slice(&[Cell::at(&kinds, row).int() as u8, Cell::at(&statuses, row).int() as u8]);
         let interval = Cell::at(&starts, row).int().cast_unsigned() / INTERVAL_NANOS;
         let sum = hashes.entry((trace, interval as u32)).or_default();
-        *sum = sum.wrapping_add(XxHash3_64::oneshot(&span));
+        *sum = sum.wrapping_add(hash);
+    }
+    Ok(())
+}
+
+/// Mixes each row's value into its hash. A zero counts as absent, because a block may store it in either way.
+fn add_column(chunk: &dyn Chunk, column: &ColumnRef, of_rows: &mut [u64]) -> query::Result<()> {
+    let values = chunk.read_column(ColumnRead::all(column))?;
+    let mut rows = Vec::new();
+    for physical in &values {
+        match physical.view().rows {
+            Rows::All => rows.extend(0..of_rows.len() as u32),
+            Rows::Sparse(listed) => rows.extend_from_slice(listed),
+        }
+    }
+    rows.sort_unstable();
+    rows.dedup();
+    let name = XxHash3_64::oneshot(format!("{column:?}").as_bytes());
+    for row in rows {
+        let value = match Cell::at(&values, row) {
+            Cell::Absent | Cell::Int(0) => continue,
+            Cell::Int(number) => number.cast_unsigned(),
+            Cell::Bytes(bytes) => XxHash3_64::oneshot(bytes),
+            Cell::Other => 0,
+        };
+        let hash = &mut of_rows[row as usize];
+        *hash = XxHash3_64::oneshot([*hash, name, value].map(u64::to_le_bytes).as_flattened());
     }
     Ok(())
 }

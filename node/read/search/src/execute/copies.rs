@@ -253,26 +253,6 @@ impl<'a> CopyFinder<'a> {
     }
 }
 
-/// Those of `others` that hold a copy of a span of `record`. All are blocks of the snapshot.
-///
-/// Errors: budget errors. Unreadable data is reported in `stats`.
-#[boxed::future]
-pub async fn blocks_with_copies(
-    snapshot: &Snapshot,
-    record: &Arc<BlockRecord>,
-    mut others: Vec<Arc<BlockRecord>>,
-    context: &QueryContext,
-    stats: &mut ScanStats,
-) -> Result<Vec<Arc<BlockRecord>>> {
-    let times = record.times();
-    others.retain(|other| other.id != record.id && record.may_share_traces(other) && overlaps(other, &times));
-    let pairs = Vec::from_iter(others.iter().map(|other| [record, other]));
-    let finder = CopyFinder::new(snapshot, TimeRange::ALWAYS, context);
-    let found = finder.of_pairs(&pairs, false, stats).await?;
-    others.retain(|other| found.iter().any(|(blocks, _)| *blocks == pair(record, other)));
-    Ok(others)
-}
-
 /// Whether the block has spans at any of these times, as it must to hold a copy of a span at one of them.
 fn overlaps(record: &BlockRecord, times: &TimeCoverage) -> bool {
     times

@@ -10,6 +10,7 @@
 //! Invariant: the numbers are those of a scan, or the answer says why they are not.
 
 mod corrected;
+mod correction_sums;
 mod live;
 mod stored;
 mod sum_key;
@@ -29,7 +30,7 @@ pub(crate) use self::corrected::corrections;
 pub(crate) use self::stored::StoredSum;
 use crate::chunk::{TableChunk, corrupt};
 use crate::context::QueryContext;
-use crate::corrections::{Corrections, provisional_note};
+use crate::corrections::{Corrections, provisional_note, thinned_pieces_note};
 use crate::distributed::remote_plan::RemotePlan;
 use crate::error::Result;
 use crate::execute::whole_traces::{Visitor, WholeTraces};
@@ -211,6 +212,10 @@ async fn complete(
         .filter(|_| plan.needs_same_rules)
         .map(|until| plan.first_step_after(until));
     let stored_sums = of_blocks.sums;
+    let thinned_pieces = corrections.thinned_pieces_until;
+    stats
+        .missing
+        .extend(thinned_pieces.map(|until| thinned_pieces_note(Code::Summarised, until)));
     let own_plan = plan.clone();
     let finishing = move |budget: &Budget| finish(&sums, stored_sums, corrections, &own_plan, first_step, budget);
     let (mut counts, provisional_from) = context.compute(&snapshot.tenant, finishing).await?;

@@ -1,5 +1,6 @@
 //! Tests the counts of requests and calls: summaries and scans equal a naive evaluator, with late, resent, running and erased spans.
 
+mod corrections;
 mod details;
 mod rollups;
 mod rules;

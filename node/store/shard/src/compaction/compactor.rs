@@ -220,13 +220,14 @@ impl Compactor {
         })
     }
 
-    /// Claims two blocks of one tenant for a merge that no plan has. `None` if one has left the catalog or is being merged.
+    /// Claims two blocks of one tenant for a merge that no plan has. The traces that they share with other blocks go into a seam,
+    /// so that joining those later does not rewrite these blocks again. `None` if one has left the catalog or is being merged.
     pub fn claim_merge(&self, mut inputs: [Arc<BlockRecord>; 2]) -> Option<Claim> {
         inputs.sort_by_key(|record| record.id);
         self.claim_job(Job {
             tenant: inputs[0].tenant.clone(),
             inputs: inputs.into(),
-            settles: false,
+            settles: true,
         })
     }
 

@@ -1,18 +1,16 @@
-//! Turns the corrections for split traces into counts by the steps of one plan, and applies them.
+//! Finds the corrections for the split traces of one plan, and applies them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use counts::{Counts, Plan};
 use model::BlockId;
-use query::budget::Budget;
 use query::counting::window;
-use summaries::CountSums;
 
-use super::empty_sums;
+use super::{correction_sums, empty_sums};
 use crate::context::QueryContext;
 use crate::corrections::measures::CountsMeasure;
-use crate::corrections::{Correction, Corrections, Corrector, TailCounting, earlier};
+use crate::corrections::{Corrected, Correction, Corrections, Corrector, TailCounting, earlier};
 use crate::error::Result;
 use crate::snapshot::Snapshot;
 
@@ -33,50 +31,26 @@ pub(crate) async fn corrections(
     let of_tails = corrector.overlap_of_tails::<CountsMeasure>(TailCounting::EachAlone);
     overlaps.extend(Box::pin(of_tails).await);
     let measure = Arc::new(CountsMeasure::new(&snapshot.tenant, context));
-    let found = Box::pin(corrector.correct(&measure, overlaps)).await?;
+    let mut found = Box::pin(corrector.correct(&measure, overlaps)).await?;
     let mut corrections = Corrections {
         list: Vec::new(),
         provisional_from: corrector.provisional_from,
+        thinned_pieces_until: scanned.and_then(|_| corrector.thinned_pieces_until()),
     };
-    if found.is_empty() {
-        return Ok(corrections);
-    }
-    let added = empty_sums(plan, snapshot, context);
-    let removed = empty_sums(plan, snapshot, context);
-    let mut by_minute = Vec::from_iter(found.into_iter().map(|(_, correction)| correction));
     // A view cannot judge services that have lost values of their resource.
-    if added.lacks_spans && by_minute.iter().any(|correction| correction.added.is_lossy) {
-        by_minute.retain(|correction| !correction.added.is_lossy);
+    let is_lossy = |(_, correction): &Corrected<Counts>| correction.added.is_lossy;
+    if found.iter().any(is_lossy) && empty_sums(plan, snapshot, context).lacks_spans {
+        found.retain(|corrected| !is_lossy(corrected));
         corrections.provisional_from = Some(window(plan).start_unix_nanos);
     }
-    let plan = plan.clone();
-    let adding = context.compute(&snapshot.tenant, move |budget| {
-        let mut by_step = Correction {
-            added: sum_of(&added, by_minute.iter().map(|one| &one.added), &plan, budget)?,
-            removed: sum_of(&removed, by_minute.iter().map(|one| &one.removed), &plan, budget)?,
-        };
-        by_step.added.cancel_out(&mut by_step.removed);
-        Ok(by_step)
-    });
-    corrections.list.push(adding.await?);
-    Ok(corrections)
-}
-
-/// The result is not charged to the budget.
-fn sum_of<'a>(
-    sums: &CountSums,
-    by_minute: impl Iterator<Item = &'a Counts>,
-    plan: &Plan,
-    budget: &Budget,
-) -> query::Result<Counts> {
-    for counts in by_minute {
-        for breakdown in &plan.breakdowns {
-            sums.add_stored(*breakdown, &counts[*breakdown], budget)?;
-        }
+    // Live spans change far more often than blocks, so each has its own sum.
+    let of_tails = Vec::from_iter(found.extract_if(.., |(overlap, _)| overlap.has_live_spans()));
+    for group in [found, of_tails].into_iter().filter(|group| !group.is_empty()) {
+        let by_minute = group.into_iter().map(|(_, correction)| correction).collect();
+        let by_step = Box::pin(correction_sums::shared(by_minute, plan, snapshot, context)).await?;
+        corrections.list.push(Correction::clone(&by_step));
     }
-    let sum = sums.finish(budget)?;
-    budget.release(sum.heap_bytes());
-    Ok(sum)
+    Ok(corrections)
 }
 
 /// Returns the time from which the counts are provisional, if they are.

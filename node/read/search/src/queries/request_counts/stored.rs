@@ -24,7 +24,7 @@ use query::counting::window;
 use shard::indexes::rollups::{Need, Source};
 use summaries::CountSums;
 
-use super::sum_key::SumKey;
+use super::sum_key::{SumKey, view_key};
 use super::{can_judge_tables, empty_sums, summarised_before};
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
@@ -215,7 +215,7 @@ impl Reading<'_> {
     ) -> Result<Vec<UnfitBlock>> {
         let need = Need::Counts {
             plan: self.plan,
-            has_view: self.view_key().is_some(),
+            has_view: view_key(self.context).is_some(),
         };
         let mut blocks = self.context.blocks.cover(&self.snapshot.view, records, need).await;
         let rollups = Vec::from_iter(blocks.extract_if(.., |source| source.is_rollup()));
@@ -225,11 +225,6 @@ impl Reading<'_> {
         Ok(sums.into_iter().flat_map(|sum| outcome.add(sum)).collect())
     }
 
-    fn view_key(&self) -> Option<String> {
-        let view = self.context.view.as_ref().filter(|view| !view.has_all_spans());
-        view.map(|view| view.cache_key())
-    }
-
     /// The sum from the cache, or from a query that is adding it up. Otherwise this query does so.
     async fn shared_sum(&self, sources: Vec<Source>, shows_names: bool) -> Result<Arc<StoredSum>> {
         let records = sources.iter().flat_map(|source| &source.records);
@@ -237,7 +232,7 @@ impl Reading<'_> {
             tenant: self.snapshot.tenant.clone(),
             blocks: records.map(|record| record.id).collect(),
             plan: self.plan.clone(),
-            view: self.view_key(),
+            view: view_key(self.context),
             hidden_by: self.snapshot.hidden_by.clone(),
             rules: self.rules,
             recounts: self.recounts,

@@ -7,16 +7,23 @@ use model::{BlockId, TenantId};
 use shard::read::cache::{Key, Kind, Stored};
 
 use super::stored::StoredSum;
+use crate::context::QueryContext;
 
 /// The memory of a sum's plan and of its empty tables.
-const EMPTY_SUM_BYTES: usize = 2 << 10;
+pub(super) const EMPTY_SUM_BYTES: usize = 2 << 10;
+
+/// [`query::view::View::cache_key`], if the reader's view lacks spans.
+pub(super) fn view_key(context: &QueryContext) -> Option<String> {
+    let view = context.view.as_ref().filter(|view| !view.has_all_spans());
+    view.map(|view| view.cache_key())
+}
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct SumKey {
     pub(super) tenant: TenantId,
     pub(super) blocks: Vec<BlockId>,
     pub(super) plan: Plan,
-    /// [`query::view::View::cache_key`], if the view lacks spans.
+    /// See [`view_key`].
     pub(super) view: Option<String>,
     /// The `erase` rules in effect, which may hide services.
     pub(super) hidden_by: Vec<String>,

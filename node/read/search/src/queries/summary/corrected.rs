@@ -8,11 +8,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use query::metrics::{MetricsPartial, MetricsPlan};
+use query::reason::Code;
 use query::source::TimeRange;
 
 use crate::context::QueryContext;
 use crate::corrections::measures::{DependenceMeasure, SeriesMeasure};
-use crate::corrections::{Correction, Corrections, Corrector, Overlap, TailCounting, earlier, provisional_note};
+use crate::corrections::{
+    Correction, Corrections, Corrector, Overlap, TailCounting, earlier, provisional_note, thinned_pieces_note,
+};
 use crate::error::Result;
 use crate::queries::metrics_query::MetricsAnswer;
 use crate::snapshot::Snapshot;
@@ -59,6 +62,9 @@ pub(super) async fn apply(
         };
         let corrector = Box::pin(corrector_for(snapshot, &plan, context)).await;
         let overlaps = corrector.overlaps_of_blocks(&BTreeSet::new());
+        let thinned = corrector.thinned_pieces_until();
+        let note = thinned.map(|until| thinned_pieces_note(Code::Estimated, until));
+        answer.stats.missing.extend(note);
         corrections.add(Box::pin(measure(corrector, overlaps, &plan, context, &mut answer.stats)).await?);
     }
     for correction in &corrections.list {
@@ -115,5 +121,6 @@ async fn measure(
     Ok(Corrections {
         list,
         provisional_from: corrector.provisional_from,
+        thinned_pieces_until: None,
     })
 }

@@ -5,11 +5,8 @@
 //! flushed, merged and rolled up. At last the blocks are thinned.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::Settlement;
-use classifier::origins::Origin;
 use counts::{Breakdown, Counts, MINUTE_NANOS, Plan, Table};
 use model::weight::{JAEGER_RATE_KEY, Rates};
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -26,13 +23,9 @@ use search::distributed::live_scan::ScannedTails;
 use search::distributed::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 use shard::compaction::Rewrite;
-use shard::read::cache::Kind;
 
-use super::{
-    CLIENT, START, Sent, VIEWS, any_spans, count, details, has_callees_on_both_sides, listed, naive, plan, rewrite,
-    server,
-};
-use crate::fixture::{Fixture, NOW, metrics_plan, request, span, text, trace_id};
+use super::{START, Sent, VIEWS, any_spans, count, details, has_callees_on_both_sides, listed, naive, plan, rewrite};
+use crate::fixture::{Fixture, metrics_plan, request, span, text, trace_id};
 use crate::stand_ins::DAY;
 
 const BATCHES: usize = 5;
@@ -480,138 +473,4 @@ fn with_a_low_budget_an_answer_is_exact_or_provisional() {
         ..Limits::default()
     });
     assert!((0.05..0.6).contains(&share), "{share}");
-}
-
-/// A failed call of service 0 to service 1. The callee's span is flushed first.
-async fn with_a_failure_in_two_blocks() -> Fixture {
-    let failed = |id, kind, service| Sent {
-        kind,
-        service,
-        is_error: true,
-        ..server(0, id, "pay")
-    };
-    let mut fixture = Fixture::new();
-    for spans in [
-        vec![failed(3, super::SERVER, 1)],
-        vec![failed(1, super::SERVER, 0), failed(2, CLIENT, 0)],
-    ] {
-        fixture.send_body(&Vec::from_iter(spans.iter().flat_map(Sent::body)));
-        fixture.flush().await;
-    }
-    fixture
-}
-
-/// The errors that began in each service, and the reasons why the answer is partial.
-async fn origins(fixture: &Fixture) -> (Vec<(String, u64)>, Vec<Reason>) {
-    let of_errors = Plan {
-        breakdowns: vec![Breakdown::Errors],
-        ..plan(60)
-    };
-    let (counts, stats) = count(fixture, of_errors).await;
-    let mut by_service = BTreeMap::<String, u64>::new();
-    for series in counts[Breakdown::Errors].series() {
-        if series
-            .key
-            .subject
-            .as_ref()
-            .is_some_and(|subject| subject.origin == Some(Origin::Trace))
-        {
-            *by_service.entry(series.key.service.name().to_owned()).or_default() += series.total().spans;
-        }
-    }
-    (by_service.into_iter().collect(), stats.missing)
-}
-
-fn only_in_the_callee() -> (Vec<(String, u64)>, Vec<Reason>) {
-    (vec![("s1".to_owned(), 1)], Vec::new())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_failure_that_a_flush_has_cut_begins_only_in_the_callee() {
-    assert_eq!(
-        origins(&with_a_failure_in_two_blocks().await).await,
-        only_in_the_callee()
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_correction_that_is_too_large_for_a_query_is_provisional_until_it_is_prepared() {
-    let fixture = with_a_failure_in_two_blocks().await;
-    let oldest = fixture.snapshot().await.blocks().next().unwrap().id;
-    fixture.change_record(oldest, |record| record.spans = 10_000_000);
-    let context = fixture.context(Budget::default());
-    // The first round leaves the flushed block to its merge, because its spans are too recent.
-    for due_until in [START, NOW] {
-        let (by_service, missing) = origins(&fixture).await;
-        assert_eq!((by_service.len(), missing[0].code), (2, Code::Provisional));
-        assert!(missing[0].contains("from 2023-11-06T00:07:00Z on"), "{missing:?}");
-        search::corrections::prepare(&*fixture.snapshot().await, due_until, &context, &|| true).await;
-    }
-    assert_eq!(origins(&fixture).await, only_in_the_callee());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_correction_is_kept_when_a_merge_passes_the_other_piece_to_a_new_seam() {
-    let fixture = with_a_failure_in_two_blocks().await;
-    for _ in 0..2 {
-        // Each change gives the block a new id, as a merge does.
-        let smaller = fixture
-            .snapshot()
-            .await
-            .blocks()
-            .min_by_key(|record| record.spans)
-            .unwrap()
-            .id;
-        fixture.change_record(smaller, |record| {
-            record.extent.settlement = Settlement::Seam { holders: Vec::new() };
-        });
-        assert_eq!(origins(&fixture).await, only_in_the_callee());
-        assert_eq!(fixture.caches.usage(Kind::Correction).misses, 1);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn late_spans_make_a_large_block_provisional_only_from_their_own_time() {
-    let failed = |trace, id, kind, service, minute| Sent {
-        kind,
-        service,
-        minute,
-        is_error: true,
-        ..server(trace, id, "pay")
-    };
-    let mut fixture = Fixture::new();
-    let mut store = async |spans: Vec<Sent>, is_seam: bool| {
-        fixture.send_body(&Vec::from_iter(spans.iter().flat_map(Sent::body)));
-        fixture.flush().await;
-        let snapshot = fixture.snapshot().await;
-        let flushed = snapshot.blocks().find(|record| record.level == 0).unwrap();
-        fixture.change_record(flushed.id, |record| {
-            record.level = 1;
-            match is_seam {
-                true => record.extent.settlement = Settlement::Seam { holders: Vec::new() },
-                false => record.spans = 10_000_000,
-            }
-        });
-        let unprepared = origins(&fixture).await;
-        let context = fixture.context(Budget::default());
-        search::corrections::prepare(&*fixture.snapshot().await, NOW, &context, &|| true).await;
-        (unprepared, origins(&fixture).await)
-    };
-    let callers = [0, 1].map(|trace| [failed(trace, 1, super::SERVER, 0, 7), failed(trace, 2, CLIENT, 0, 7)]);
-    store(callers.concat(), false).await;
-    let (_, prepared) = store(vec![failed(0, 3, super::SERVER, 1, 8)], true).await;
-    assert_eq!(prepared, (vec![("s0".to_owned(), 1), ("s1".to_owned(), 1)], Vec::new()));
-
-    let ((by_service, missing), prepared) = store(vec![failed(1, 3, super::SERVER, 1, 30)], true).await;
-    assert_eq!(by_service, [("s0".to_owned(), 1), ("s1".to_owned(), 2)]);
-    assert!(missing[0].contains("from 2023-11-06T00:30:00Z on"), "{missing:?}");
-    assert_eq!(prepared, (vec![("s1".to_owned(), 2)], Vec::new()));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn merged_blocks_need_no_correction() {
-    let fixture = with_a_failure_in_two_blocks().await;
-    while fixture.merge().await {}
-    assert_eq!(origins(&fixture).await, only_in_the_callee());
-    assert_eq!(fixture.caches.usage(Kind::Correction).misses, 0);
 }
