@@ -42,15 +42,16 @@ impl Failures {
         chance(self.before, self.concurrent) <= CONCURRENT_LEVEL
     }
 
-    fn usual_share(self) -> f64 {
+    /// All old requests, or only the concurrent ones if the old pods have become worse too.
+    pub(crate) fn baseline(self) -> Count {
         match self.has_drifted() {
-            true => self.concurrent.share(),
-            false => self.before.merged(self.concurrent).share(),
+            true => self.concurrent,
+            false => self.before.merged(self.concurrent),
         }
     }
 }
 
-/// More failures on the new pods than on the old ones.
+/// More failed or slow requests on the new pods than on the old ones.
 pub(crate) struct Excess {
     /// It does not fail the rollout if a changed mix of operations explains it, if it is ignored, or if there is a doubt.
     pub(crate) finding: Finding,
@@ -59,15 +60,15 @@ pub(crate) struct Excess {
 }
 
 #[derive(Clone, Copy)]
-struct Row<'a> {
-    request: &'a Request,
-    period: Period,
-    /// False for a failure that the user has ignored.
-    has_failed: bool,
+pub(crate) struct Row<'a> {
+    pub(crate) request: &'a Request,
+    pub(crate) period: Period,
+    /// Whether it has a failure that the user has not ignored. For [`crate::tails`], whether it is slow.
+    pub(crate) is_hit: bool,
 }
 
 impl Row<'_> {
-    fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         matches!(self.period, Period::NewEarly | Period::NewLate)
     }
 }
@@ -87,7 +88,7 @@ impl<'a> Check<'a> {
             Some(Row {
                 request,
                 period: period(request)?,
-                has_failed: self.requests.value_of(request, Measure::Failed).is_some() && !self.is_ignored(request),
+                is_hit: self.requests.value_of(request, Measure::Failed).is_some() && !self.is_ignored(request),
             })
         };
         let all = Vec::from_iter(self.requests.rows.iter().filter_map(row));
@@ -120,7 +121,7 @@ impl<'a> Check<'a> {
                     ..failures(old_rows)
                 };
             }
-            expected += compared.usual_share() * own.new.weight();
+            expected += compared.baseline().share() * own.new.weight();
             // Brief trouble of one operation counts only if it shows in the whole service.
             if let Some(baseline) = compared
                 .refuting_baseline(all_clear)
@@ -206,6 +207,9 @@ impl<'a> Check<'a> {
         let may_fail_too = self.rules.together
             && compared.concurrent.of > 0
             && chance(compared.concurrent, compared.new) > CONCURRENT_LEVEL;
+        // A burst and a few of the usual failures must not add up to a lasting excess.
+        let may_be_chance = chance(baseline, compared.new) * FAILING_ODDS > all_clear.level
+            || chance(baseline, failures(&outside_worst_slices(&new)).new) > all_clear.level;
         let doubts = [
             (may_fail_too, crate::verdict::OLD_PODS_MAY_TOO),
             (
@@ -216,18 +220,11 @@ impl<'a> Check<'a> {
                 is_on_one_pod(&new, old_share + self.rules.thresholds.errors / 2.0),
                 "only one of the new pods fails; check that pod and its machine",
             ),
-            (
-                chance(baseline, compared.new) * FAILING_ODDS > all_clear.level,
-                "that may still be chance; wait for more requests",
-            ),
+            (may_be_chance, crate::verdict::MAY_BE_CHANCE),
         ];
         let is_ignored = self.rules.thresholds.ignores(&[&message]);
         let doubt = doubts.into_iter().find(|(applies, _)| *applies && !is_ignored);
-        let usual = old
-            .iter()
-            .filter(|row| !row.has_failed)
-            .map(|row| row.request.trace)
-            .min();
+        let usual = old.iter().filter(|row| !row.is_hit).map(|row| row.request.trace).min();
         let finding = Finding {
             kind: Kind::Errors,
             fails: doubt.is_none() && !is_ignored,
@@ -266,7 +263,7 @@ impl<'a> Check<'a> {
     /// The error's text, and a trace that has it.
     fn commonest_error(&self, rows: &[Row<'_>]) -> (&'a str, String) {
         let mut traces = BTreeMap::<&str, BTreeSet<_>>::new();
-        for row in rows.iter().filter(|row| row.has_failed) {
+        for row in rows.iter().filter(|row| row.is_hit) {
             let errors = self.requests.values_of(row.request).iter();
             let facts = errors.map(|(fact, _)| &self.requests.facts[*fact]);
             let error = facts.filter(|fact| fact.measure() == Measure::Error).min();
@@ -282,17 +279,17 @@ impl<'a> Check<'a> {
     }
 
     /// The stored requests that have failed, and all of them.
-    fn stored(&self, rows: &[Row<'_>]) -> [usize; 2] {
+    pub(crate) fn stored(&self, rows: &[Row<'_>]) -> [usize; 2] {
         let count = |row: &Row<'_>| self.requests.value_of(row.request, Measure::Weight).unwrap_or(1.0) as usize;
         [
-            rows.iter().filter(|row| row.has_failed).map(count).sum(),
+            rows.iter().filter(|row| row.is_hit).map(count).sum(),
             rows.iter().map(count).sum(),
         ]
     }
 }
 
 /// The requests of one trace often fail together, so its failures are added as one, and so are its other requests.
-fn failures(rows: &[Row<'_>]) -> Failures {
+pub(crate) fn failures(rows: &[Row<'_>]) -> Failures {
     let mut counts = [Count::default(); 3];
     for trace in rows.chunk_by(|one, next| one.request.trace == next.request.trace) {
         let mut weights = [[0.0; 2]; 3];
@@ -302,12 +299,12 @@ fn failures(rows: &[Row<'_>]) -> Failures {
                 Period::OldEarly | Period::OldLate => 1,
                 Period::NewEarly | Period::NewLate => 2,
             };
-            weights[part][usize::from(row.has_failed)] += row.request.sampling_weight;
+            weights[part][usize::from(row.is_hit)] += row.request.sampling_weight;
         }
         for (count, [succeeded, failed]) in counts.iter_mut().zip(weights) {
-            for (has_failed, weight) in [(false, succeeded), (true, failed)] {
+            for (is_hit, weight) in [(false, succeeded), (true, failed)] {
                 if weight > 0.0 {
-                    count.add_weighted(has_failed, weight);
+                    count.add_weighted(is_hit, weight);
                 }
             }
         }
@@ -330,35 +327,33 @@ fn may_have_always_failed(namesakes: Failures, new: Count) -> bool {
     old.hits > 0 && Failures { new, ..namesakes }.refuting_baseline(lenient).is_none()
 }
 
-/// Whether a third of the additional share of failures is left without the worst few slices of time.
-fn is_lasting(rows: &[Row<'_>], baseline: Count) -> bool {
-    let mut slices = BTreeMap::<u64, Count>::new();
-    for Row {
-        request, has_failed, ..
-    } in rows.iter().filter(|row| row.is_new())
-    {
-        let count = slices.entry(request.start_unix_nanos / SLICE).or_default();
-        count.add_weighted(*has_failed, request.sampling_weight);
+/// The new requests outside the few slices of time with the most hits, which one client's brief trouble may fill.
+fn outside_worst_slices<'a>(rows: &[Row<'a>]) -> Vec<Row<'a>> {
+    let slice_of = |row: &Row<'_>| row.request.start_unix_nanos / SLICE;
+    let mut new = Vec::from_iter(rows.iter().copied().filter(Row::is_new));
+    let mut hits = BTreeMap::<u64, f32>::new();
+    for row in new.iter().filter(|row| row.is_hit) {
+        *hits.entry(slice_of(row)).or_default() += row.request.sampling_weight;
     }
-    let mut slices = Vec::from_iter(slices.into_values());
-    slices.sort_by(|a, b| b.hit_weight().total_cmp(&a.hit_weight()));
-    let [all, rest] = [0, SLICES_MIN - 1].map(|skipped| {
-        let sum = slices
-            .iter()
-            .copied()
-            .skip(skipped)
-            .fold(Count::default(), Count::merged);
-        sum.share() - baseline.share()
-    });
+    let mut worst = Vec::from_iter(hits);
+    worst.sort_by(|a, b| b.1.total_cmp(&a.1));
+    worst.truncate(SLICES_MIN - 1);
+    new.retain(|row| worst.iter().all(|(slice, _)| *slice != slice_of(row)));
+    new
+}
+
+/// Whether a third of the additional share of hits is left without the worst slices of time.
+pub(crate) fn is_lasting(rows: &[Row<'_>], baseline: Count) -> bool {
+    let [all, rest] = [rows, &outside_worst_slices(rows)].map(|rows| failures(rows).new.share() - baseline.share());
     3.0 * rest >= all
 }
 
 /// Whether several pods have enough of these requests, and only one of them fails `share` of its own.
-fn is_on_one_pod(rows: &[Row<'_>], share: f64) -> bool {
+pub(crate) fn is_on_one_pod(rows: &[Row<'_>], share: f64) -> bool {
     let mut pods = BTreeMap::<u64, Count>::new();
     for row in rows {
         let count = pods.entry(row.request.pod).or_default();
-        count.add_weighted(row.has_failed, row.request.sampling_weight);
+        count.add_weighted(row.is_hit, row.request.sampling_weight);
     }
     let affected = pods.values().filter(|count| count.share() >= share).count();
     affected < 2 && pods.values().filter(|count| count.of >= NEW_MIN).count() >= 2

@@ -12,4 +12,5 @@ mod environments;
 mod failures;
 pub mod plan;
 mod reading;
+mod tails;
 pub mod verdict;

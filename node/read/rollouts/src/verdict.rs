@@ -5,7 +5,7 @@
 
 use comparison::MINUTE;
 use comparison::answer::{Answer, Finding, Kind, Outcome, Sides, Verdict, rounded};
-use comparison::differences::{OLD_MIN, Rules, Subject, TIMED_MIN, Thresholds, differences};
+use comparison::differences::{OLD_MIN, Rules, Subject, TAIL, TIMED_MIN, Thresholds, differences};
 use comparison::facts::{Request, Requests};
 use comparison::findings::{findings, short};
 use comparison::scan::NEW;
@@ -23,6 +23,9 @@ const PASS_REQUESTS: usize = 50;
 const PASS_SHARE: f64 = 0.9;
 
 pub(crate) const OLD_PODS_MAY_TOO: &str = "the old pods may do the same now; wait for more of their requests";
+pub(crate) const MAY_BE_CHANCE: &str = "that may still be chance; wait for more requests";
+pub(crate) const NO_OLD_PODS: &str =
+    "no old pod runs beside the new ones to show that the release is the reason; roll back, or name it in ignore";
 
 /// A verdict on a part of the chunks needs this many requests a side, so that it still sees errors in 1 % of them.
 const SAMPLED_MIN: usize = 3_000;
@@ -114,8 +117,12 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
             rules: &rules,
             service: &heading.service,
         };
-        if let Some(Excess { finding, doubt }) = check.run(period) {
-            doubted = doubt.map(|doubt| format!("{}, but {doubt}", finding.message));
+        let is_timed = rules.timed_min == TIMED_MIN && slower.is_none();
+        let tail = is_timed.then(|| check.slow_tail(&tables, checkpoint)).flatten();
+        for Excess { finding, doubt } in [tail, check.run(period)].into_iter().flatten() {
+            doubted = doubt
+                .map(|doubt| format!("{}, but {doubt}", finding.message))
+                .or(doubted);
             findings.insert(0, finding);
         }
     }
@@ -129,8 +136,7 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
     } else if let Some(message) = doubted {
         (Verdict::Inconclusive, message)
     } else if let Some(message) = slower {
-        let advice = "no old pod runs beside the new ones to show that the release is the reason; roll back, or name it in ignore";
-        (Verdict::Inconclusive, format!("{message}, but {advice}"))
+        (Verdict::Inconclusive, format!("{message}, but {NO_OLD_PODS}"))
     } else if let Some(Finding { message, .. }) = unconfirmed_findings.iter().find(|finding| finding.fails) {
         (Verdict::Inconclusive, format!("{message}, but {OLD_PODS_MAY_TOO}"))
     } else if compared < PASS_SHARE {
@@ -143,6 +149,9 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
     } else {
         let Sides { old, new } = counts;
         let mut message = format!("no regression in {new} requests, against {old} old ones");
+        if let Some(percent) = unseen_percent(&tables) {
+            message += &format!("; with so few, a fault in up to {percent} % of the requests may not show yet");
+        }
         if let Some(finding) = findings.first() {
             message += &format!("; but note {}", finding.message);
         }
@@ -198,6 +207,16 @@ pub(crate) fn later_failures(
             finding.message
         )
     })
+}
+
+/// The percentage of slow requests that the newer half of the rollout would lack in one case of twenty (the rule of three). `None`
+/// if that is less than the tail which is tested.
+fn unseen_percent(tables: &[Table<'_>]) -> Option<f64> {
+    let late = tables
+        .iter()
+        .map(|table| table.rows(Period::NewLate, Period::NewLate).len());
+    let share = 3.0 / late.sum::<usize>().max(1) as f64;
+    (share > 1.0 - TAIL).then(|| (100.0 * share).ceil())
 }
 
 fn is_compared(table: &Table<'_>) -> bool {

@@ -189,11 +189,24 @@ fn planted_regressions_are_named() {
 #[test]
 fn harmless_rollouts_do_not_fail() {
     let (mut pool, mut failed) = (Pool::default(), 0);
-    for scenario in HARMLESS {
+    // `SCENARIOS=outage,sampled` runs only some.
+    let chosen = std::env::var("SCENARIOS").ok();
+    let is_chosen = |one: &Scenario| {
+        chosen
+            .as_ref()
+            .is_none_or(|all| all.split(',').any(|name| name == one.change))
+    };
+    let scenarios = Vec::from_iter(HARMLESS.into_iter().filter(is_chosen));
+    for &scenario in &scenarios {
         let fails = |answer: &Answer| answer.result.verdict == Verdict::Fail;
-        let results: Vec<_> = (0..rounds())
-            .map(|seed| pool.simulate(scenario, seed, 5, fails).result)
-            .collect();
+        let result = |seed: u64| {
+            let answer = pool.simulate(scenario, seed, 5, fails);
+            if fails(&answer) {
+                println!("seed {seed}, minute {}: {:?}", answer.minutes, answer.findings[0]);
+            }
+            answer.result
+        };
+        let results = Vec::from_iter((0..rounds()).map(result));
         let count = |verdict| results.iter().filter(|result| result.verdict == verdict).count();
         let worst = [Verdict::Fail, Verdict::Inconclusive]
             .map(|verdict| results.iter().find(|result| result.verdict == verdict));
@@ -211,7 +224,7 @@ fn harmless_rollouts_do_not_fail() {
             "{scenario} does not pass"
         );
     }
-    let simulated = rounds() * HARMLESS.len() as u64;
+    let simulated = rounds() * scenarios.len() as u64;
     println!("{failed} of {simulated} harmless rollouts fail");
     assert!(failed * 100 <= simulated);
 }

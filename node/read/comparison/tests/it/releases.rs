@@ -6,6 +6,8 @@ use futures::FutureExt as _;
 use model::SpanTable;
 
 use crate::fixture::{Tables, Unsampled, rollout_plans, table, trace_at, verdict};
+use crate::ground_truth::rounds;
+use crate::situations::chance;
 
 const ROLLOUT: u64 = 600;
 const NOW: u64 = ROLLOUT + 320;
@@ -116,6 +118,18 @@ fn failures_that_the_release_may_not_have_caused_do_not_pass() {
 }
 
 #[test]
+fn a_burst_does_not_add_up_with_a_few_more_of_the_usual_failures() {
+    // The failures are spread over several operations, so that only the whole service shows them.
+    let spans = spans("", ROLLOUT, 2, |number, second, is_new| {
+        let is_usual = number / 2 % if is_new { 25 } else { 101 } == 3;
+        let is_burst = is_new && (700..714).contains(&second);
+        let name = ["Get", "List", "Buy", "Find"][number as usize / 4 % 4];
+        get(is_usual || is_burst).replace("Get", name)
+    });
+    assert_eq!(judged(&[&spans], &[]).result.verdict, Verdict::Inconclusive);
+}
+
+#[test]
 fn a_pass_does_not_outlast_failures_after_its_checkpoint() {
     let spans = spans("", 450, 1, |_, second, is_new| get(is_new && second >= 800));
     let expected = "inconclusive: no regression until minute 5, but since then: Get: fails in 71 % of requests instead of 0 %: broken";
@@ -172,6 +186,40 @@ fn a_thin_slow_tail_fails_unless_all_pods_have_it() {
     }
 }
 
+/// Half of the requests go to the new pods. `ROUNDS=15` and `--nocapture` print the figures of the manual.
+#[test]
+fn a_slow_tail_seldom_passes_with_little_traffic() {
+    let seeds = 8 * rounds();
+    // The share of slow requests on all pods, and the additional share on the new ones.
+    for (count, usual, added, passed) in [
+        (1, 0.0, 0.03, 0.0..=0.4),
+        (2, 0.0, 0.03, 0.0..=0.25),
+        (1, 0.005, 0.0, 0.85..=1.0),
+        (2, 0.015, 0.0, 0.85..=1.0),
+    ] {
+        let verdicts = Vec::from_iter((0..seeds).map(|seed| {
+            let spans = spans("", ROLLOUT, count, |number, _, is_new| {
+                let is_slow = chance([seed, number, count]) < usual + if is_new { added } else { 0.0 };
+                format!("1 0 @ server Get 0 {}", 20 + number % 7 + 900 * u64::from(is_slow))
+            });
+            judged(&[&spans], &[]).result.verdict
+        }));
+        let [fail, pass] = [Verdict::Fail, Verdict::Pass].map(|one| verdicts.iter().filter(|all| **all == one).count());
+        println!("{count} a second, {usual} slow and {added} more: of {seeds}, {fail} fail and {pass} pass");
+        assert!(passed.contains(&(pass as f64 / seeds as f64)), "{verdicts:?}");
+        assert!(added > 0.0 || 100 * fail as u64 <= seeds, "{verdicts:?}");
+    }
+}
+
+#[test]
+fn a_slow_warm_up_is_no_tail() {
+    let spans = spans("", ROLLOUT, 2, |number, second, is_new| {
+        let is_slow = is_new && second < ROLLOUT + 140 && number % 3 == 0;
+        format!("1 0 @ server Get 0 {}", 20 + 900 * u64::from(is_slow))
+    });
+    assert_eq!(judged(&[&spans], &[]).result.verdict, Verdict::Pass);
+}
+
 #[test]
 fn a_sample_that_lacks_the_failed_traces_does_not_pass() {
     let fails = |number: u64, is_new: bool| is_new && number % 10 == 1;
@@ -196,7 +244,7 @@ fn each_environment_with_a_rollout_is_judged() {
     let healthy = |_, _, _| get(false);
     let staging = spans("staging", ROLLOUT + 100, 1, healthy);
     let rare = |number: u64, _, _| if number % 60 < 2 { get(false) } else { String::new() };
-    let passed = "pass: no regression in 90 requests, against 690 old ones; in staging";
+    let passed = "pass: no regression in 90 requests, against 690 old ones; with so few, a fault in up to 7 % of the requests may not show yet; in staging";
     let broken = spans("production", ROLLOUT, 1, |_, _, is_new| get(is_new));
     for (production, expected) in [
         (

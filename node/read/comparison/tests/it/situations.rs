@@ -18,7 +18,7 @@ const END: u64 = 3_840;
 const STEP: u64 = 60;
 
 /// A number from 0 to 1 for these inputs.
-fn chance(inputs: [u64; 3]) -> f64 {
+pub(crate) fn chance(inputs: [u64; 3]) -> f64 {
     let bytes = inputs.map(u64::to_le_bytes).concat();
     (twox_hash::XxHash3_64::oneshot(&bytes) >> 11) as f64 / (1_u64 << 53) as f64
 }
