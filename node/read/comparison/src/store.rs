@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use model::SpanTable;
+use query::SearchPlan;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::{Chunk, TimeRange};
 
@@ -24,7 +25,15 @@ pub trait Store: Sync {
     /// Runs a plan of [`query::links`].
     fn collect(&self, plan: Arc<MetricsPlan>) -> impl Future<Output = Result<MetricsPartial, Self::Error>> + Send;
     /// The table of the plan's first breakdown. Errors: also if some counts are missing.
-    fn counts(&self, plan: counts::Plan) -> impl Future<Output = Result<counts::Table, Self::Error>> + Send;
+    fn counts(&self, plan: counts::Plan) -> impl Future<Output = Result<counts::Table, Self::Error>> + Send {
+        self.counts_among(None, plan)
+    }
+    /// [`Store::counts`] of only the spans that `filter` returns. With a filter, spans are scanned in place of summaries.
+    fn counts_among(
+        &self,
+        filter: Option<Arc<SearchPlan>>,
+        plan: counts::Plan,
+    ) -> impl Future<Output = Result<counts::Table, Self::Error>> + Send;
     /// A store may answer without the data that it cannot read, instead of failing. This is the number of such answers so far.
     fn partial_reads(&self) -> usize {
         0

@@ -45,6 +45,8 @@ pub(crate) struct Absence {
     is_consumer: bool,
     /// No other requests arrive either.
     is_silence: bool,
+    /// Whether spans that are late would look the same, because the whole service has hardly any.
+    pub(crate) may_be_late: bool,
     pub(crate) cause: Cause,
 }
 
@@ -52,12 +54,6 @@ impl Absence {
     /// Its time in unix seconds, up to an hour.
     pub(crate) fn first_hour(&self) -> std::ops::Range<u64> {
         self.cause.since..(self.fall.sides[1].end_unix_nanos / SECOND).min(self.cause.since + 3_600)
-    }
-
-    /// Whether spans that are late would look the same: those of a whole service are missing. A consumer is known to be behind
-    /// while the spans of its producers arrive.
-    pub(crate) fn may_be_late(&self) -> bool {
-        self.is_silence || (self.cause.operation.is_empty() && !self.is_consumer)
     }
 
     pub(crate) fn has(&self, key: &counts::Key) -> bool {
@@ -98,10 +94,9 @@ pub(crate) fn absences(
         for of_kind in [servers, consumers].into_iter().filter(|of_kind| !of_kind.is_empty()) {
             let fall_of = |some: &[(&Key, &Entry<'_>)]| {
                 let delay = some.iter().map(|(_, entry)| entry.delay(all)).max().unwrap_or(0);
-                let judged = between(
-                    window.start_unix_nanos,
-                    window.end_unix_nanos.saturating_sub(LATE + delay),
-                );
+                let arrived = some.iter().map(|(key, _)| observed.arrived_until(&key.0, &key.1)).min();
+                let end = window.end_unix_nanos.min(arrived.unwrap_or(u64::MAX));
+                let judged = between(window.start_unix_nanos, end.saturating_sub(LATE + delay));
                 let fall = traffic.fall(&Vec::from_iter(some.iter().map(|(key, _)| *key)), first, judged)?;
                 Some(Absence::new(observed, traffic, some, fall, some.len() == of_kind.len()))
             };
@@ -198,7 +193,8 @@ impl Absence {
         let [old, new] = fall.rates.map(number);
         // The sample may lack the operations that go on.
         let rest = traffic.rate(during, |key| key.0 == *service) - fall.rates[1];
-        let is_whole = is_whole && (entry.queue.is_some() || rest <= fall.rates[0] / 4.0);
+        let is_whole_service = is_whole && rest <= fall.rates[0] / 4.0;
+        let is_whole = is_whole_service || (is_whole && entry.queue.is_some());
         let operation = match entries.len() {
             _ if is_whole => String::new(),
             1 => format!(" for {}", short(name)),
@@ -270,6 +266,7 @@ impl Absence {
             fall,
             is_consumer: entry.queue.is_some(),
             is_silence,
+            may_be_late: is_silence || is_whole_service,
             cause,
         }
     }
@@ -328,13 +325,15 @@ impl Absence {
 }
 
 /// Notes on services that answer their callers, but whose spans have stopped within `window`.
-pub(crate) fn unexported(all: &Requests, window: TimeRange) -> Vec<Note> {
+pub(crate) fn unexported(observed: &Observed, window: TimeRange) -> Vec<Note> {
+    let all = &observed.requests;
     let mut lasts: BTreeMap<&str, (u64, usize)> = BTreeMap::new();
     for row in &all.rows {
         let (last, _) = lasts.entry(&all.operation_of(row).service).or_default();
         *last = row.start_unix_nanos.max(*last);
     }
     let settled = window.end_unix_nanos.saturating_sub(LATE);
+    lasts.retain(|service, _| observed.late_gaps.iter().all(|gap| gap.scope.service != *service));
     lasts.retain(|_, (last, _)| (window.start_unix_nanos.saturating_sub(LATE)..settled).contains(last));
     for row in all
         .rows

@@ -1,19 +1,21 @@
 //! Checks "nothing changed" and "resolved" against the counts of all requests to a service ([`comparison::all_clear`]).
 //!
-//! The counts are those of the reader's store, so a view is judged by its own requests. All times are unix seconds.
+//! The counts are those of the reader's store, so a view is judged by its own requests. A search that selects by more than services
+//! is judged by the requests in its traces. All times are unix seconds.
 
 use std::ops::Range;
 use std::sync::Arc;
 
+use query::SearchPlan;
 use serde::{Deserialize, Serialize};
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Changes, Note, NoteKind};
 use crate::detection::{detect, dispersion};
-use crate::history::{Cell, History, RECENT, Scope};
+use crate::history::{Cell, History, KNOWN_MINUTES, RECENT, Scope};
 use crate::inquiry::matches;
 use crate::seasonality::{EarlierDays, SEASONAL};
-use crate::{AGES, Question};
+use crate::{AGES, BASELINE, Question};
 use comparison::SECOND;
 use comparison::all_clear::AllClear;
 use comparison::answer::{Outcome, Verdict};
@@ -28,7 +30,8 @@ const LEVEL: f64 = 0.001;
 const PRESENT: usize = 5;
 /// Few requests show nothing in those minutes, so up to this many minutes are added up.
 const SUMMED_MAX: usize = 30;
-/// A minute with this many failures, and a share this far above that of the median minute, is no baseline.
+/// A minute with this many failures, and a share this far above that of the median minute, is no baseline. A new service has no
+/// baseline, so it has to reach both.
 const OUTAGE_HITS: f64 = 10.0;
 const OUTAGE_SHARE: f64 = 0.3;
 
@@ -38,7 +41,7 @@ const OUTAGE_SHARE: f64 = 0.3;
 pub(crate) struct Baseline {
     pub(crate) scope: Scope,
     pub(crate) end: u64,
-    /// See [`Cell`].
+    /// See [`Cell`]. 0 if the reader may not know them, and for a service that had no requests.
     spans: f64,
     hits: f64,
     dispersion: f64,
@@ -54,7 +57,7 @@ struct Excess {
 impl Baseline {
     /// From the whole minutes of `time` that neither an earlier incident nor an outage has disturbed; `None` if they have no
     /// request.
-    pub(crate) fn of(history: &History, scope: &Scope, line: &[Cell], time: Range<u64>) -> Option<Self> {
+    fn of(history: &History, scope: &Scope, line: &[Cell], time: Range<u64>) -> Option<Self> {
         let is_undisturbed = history.undisturbed_minutes(&history.disturbed(&scope.environment, Some(&scope.service)));
         let minutes = history.whole_minutes(&time).filter(|at| is_undisturbed[*at]);
         let mut cells = Vec::from_iter(minutes.map(|at| line[at]).filter(|cell| cell.spans > 0.0));
@@ -69,6 +72,38 @@ impl Baseline {
             hits,
             dispersion: dispersion(&cells),
         })
+    }
+
+    /// [`Baseline::of`] for a time that may lie before the `recent` history. `None` also if that time cannot be read.
+    pub(crate) async fn read<S: Store>(store: &S, recent: &History, scope: &Scope, time: Range<u64>) -> Option<Self> {
+        let known = Self::of(recent, scope, &recent.service_line(scope), time.clone());
+        if known.is_some() || !recent.services.iter().any(|service| scope.is_of(service)) {
+            return known;
+        }
+        let service = std::slice::from_ref(&scope.service);
+        let earlier = History::earlier(store, time.clone(), service).await.ok()?;
+        Self::of(&earlier, scope, &earlier.service_line(scope), time)
+    }
+
+    /// Only its service and its time, for a reader who sees a part of its requests.
+    pub(crate) fn without_counts(self) -> Self {
+        Self {
+            scope: self.scope,
+            end: self.end,
+            ..Self::default()
+        }
+    }
+
+    /// The same time of its service, among the requests that the reader sees and the search selects.
+    async fn recounted<S: Store>(&self, store: &S, search: Option<&SearchPlan>) -> Result<Option<Self>, S::Error> {
+        let time = self.end.saturating_sub(BASELINE / SECOND)..self.end;
+        let history = read_earlier(store, search, time.clone(), std::slice::from_ref(&self.scope.service)).await?;
+        Ok(Self::of(
+            &history,
+            &self.scope,
+            &history.service_line(&self.scope),
+            time,
+        ))
     }
 
     fn share(&self) -> f64 {
@@ -105,7 +140,10 @@ impl Excess {
             service, environment, ..
         } = &self.baseline.scope;
         let [old, new] = [self.baseline.share(), self.present.share()].map(|share| number(100.0 * share));
-        let mut message = format!("{service} fails in {new} % of its requests instead of {old} %");
+        let mut message = match self.baseline.spans > 0.0 {
+            true => format!("{service} fails in {new} % of its requests instead of {old} %"),
+            false => format!("{service} has only begun to get requests, and fails in {new} % of them"),
+        };
         if history.has_other_environments(environment) && !environment.is_empty() {
             message += &format!(" in {environment}");
         }
@@ -129,18 +167,41 @@ impl Question {
         thresholds: &Thresholds,
         changes: &mut Changes,
     ) -> Result<(), S::Error> {
-        let mut earlier = Arc::clone(&history);
+        let detailed = self.search.as_deref().filter(|_| !self.is_by_service());
+        let counted = match detailed {
+            None => Arc::clone(&history),
+            Some(search) => {
+                if !self
+                    .may_fail_in_window(store, search, &history, thresholds.errors)
+                    .await?
+                {
+                    return Ok(());
+                }
+                let mut counted = History::of_traces(store, history.start..history.end, search).await?;
+                counted.disturbances.clone_from(&history.disturbances);
+                Arc::new(counted)
+            }
+        };
+        let mut earlier = Arc::clone(&counted);
         if let Some(old) = self.windows().map(|windows| windows.old)
-            && old.start_unix_nanos / SECOND < history.start
+            && old.start_unix_nanos / SECOND < counted.start
         {
             let end = old.end_unix_nanos / SECOND;
-            let start = (old.start_unix_nanos / SECOND).max(end.saturating_sub(RECENT));
-            earlier = Arc::new(History::earlier(store, start..end, &[]).await?);
+            let time = (old.start_unix_nanos / SECOND).max(end.saturating_sub(RECENT))..end;
+            earlier = Arc::new(read_earlier(store, detailed, time, &[]).await?);
         }
-        let (question, shared, errors) = (self.clone(), Arc::clone(&history), thresholds.errors);
-        let checking = store.compute(move || question.excesses(&earlier, &shared, &stored, errors));
+        let mut before_incidents = Vec::new();
+        for baseline in stored.into_iter().filter(|_| self.ago.is_none()) {
+            if detailed.is_none() && baseline.spans > 0.0 {
+                before_incidents.push(baseline);
+            } else if Cell::sum(&counted.service_line(&baseline.scope)).hits > 0.0 {
+                before_incidents.extend(baseline.recounted(store, detailed).await?);
+            }
+        }
+        let (question, errors) = (self.clone(), thresholds.errors);
+        let checking = store.compute(move || question.excesses(&earlier, &counted, &before_incidents, errors));
         let mut excesses = checking.await?;
-        if let Some(search) = &self.search {
+        if let Some(search) = self.search.as_ref().filter(|_| detailed.is_none()) {
             let asked = Vec::from_iter(history.services.iter().filter(|service| matches::<S>(search, service)));
             excesses.retain(|excess| asked.iter().any(|service| excess.baseline.scope.is_of(service)));
         }
@@ -169,6 +230,27 @@ impl Question {
         Ok(())
     }
 
+    /// False if no service fails often enough in the traces of a given window, which spares the longer scan of the baselines.
+    async fn may_fail_in_window<S: Store>(
+        &self,
+        store: &S,
+        search: &SearchPlan,
+        recent: &History,
+        errors: f64,
+    ) -> Result<bool, S::Error> {
+        let Some(windows) = self.windows() else { return Ok(true) };
+        let time = recent.start.max(windows.new.start_unix_nanos / SECOND)..recent.end;
+        let counted = History::of_traces(store, time.clone(), search).await?;
+        let checking = store.compute(move || {
+            let share = |scope: &Scope| Cell::sum(&counted.service_line(scope)[counted.whole_minutes(&time)]).share();
+            counted
+                .last_minutes_of_services()
+                .keys()
+                .any(|scope| share(scope) >= errors.min(OUTAGE_SHARE))
+        });
+        checking.await
+    }
+
     /// At most one for each service. `earlier` has the baseline of a given window.
     fn excesses(&self, earlier: &History, history: &History, stored: &[Baseline], errors: f64) -> Vec<Excess> {
         // Pairs of a baseline's time and the minutes that are compared with it.
@@ -186,7 +268,7 @@ impl Question {
         let scopes = Vec::from_iter(history.last_minutes_of_services().into_keys());
         let all_clear = AllClear {
             errors,
-            level: LEVEL / (scopes.len() * periods.len()).max(1) as f64,
+            level: LEVEL / (scopes.len() * (periods.len() + 1)).max(1) as f64,
         };
         let of_service = |scope: &Scope| {
             let line = history.service_line(scope);
@@ -197,18 +279,45 @@ impl Question {
             let own = periods.iter().filter_map(|(time, minutes)| {
                 Some((Baseline::of(earlier, scope, &earlier_line, time.clone())?, minutes))
             });
-            let before_incident = stored.iter().filter(|one| one.scope == *scope && self.ago.is_none());
-            let before_incident = before_incident.map(|baseline| (baseline.clone(), &periods[0].1));
-            own.chain(before_incident).find_map(|(baseline, minutes)| {
-                let present = Cell::sum(&line[minutes.clone()]);
-                baseline.is_exceeded_by(&present, all_clear).then(|| Excess {
-                    baseline,
-                    present,
-                    since: history.time_of(minutes.start),
-                })
+            // Failures that have risen slowly, or before the baseline, have become a part of it.
+            let latest = &periods[0].1;
+            let first = line.iter().position(|cell| cell.spans > 0.0)?;
+            let start = history.time_of(first);
+            let oldest = start..history.time_of(latest.start).min(start + BASELINE / SECOND);
+            let oldest = Baseline::of(history, scope, &line, oldest).filter(|_| self.ago.is_none());
+            let before_incident = stored.iter().filter(|one| one.scope == *scope).cloned();
+            let older = before_incident.chain(oldest).map(|baseline| (baseline, latest));
+            let excess = |baseline: Baseline, minutes: &Range<usize>| Excess {
+                baseline,
+                present: Cell::sum(&line[minutes.clone()]),
+                since: history.time_of(minutes.start),
+            };
+            let mut excesses = own.chain(older).map(|(baseline, minutes)| excess(baseline, minutes));
+            let exceeded = excesses.find(|one| one.baseline.is_exceeded_by(&one.present, all_clear));
+            exceeded.or_else(|| {
+                let without_baseline = Baseline {
+                    scope: scope.clone(),
+                    ..Baseline::default()
+                };
+                let is_new = history.active(0..first) >= KNOWN_MINUTES;
+                let is_outage = |one: &Excess| one.present.hits >= OUTAGE_HITS && one.present.share() >= OUTAGE_SHARE;
+                Some(excess(without_baseline, latest)).filter(|one| is_new && is_outage(one))
             })
         };
         scopes.iter().filter_map(of_service).collect()
+    }
+}
+
+/// The counts of a baseline's time, in the traces of a search that selects by more than services.
+async fn read_earlier<S: Store>(
+    store: &S,
+    search: Option<&SearchPlan>,
+    time: Range<u64>,
+    services: &[String],
+) -> Result<History, S::Error> {
+    match search {
+        Some(search) => History::of_traces(store, time, search).await,
+        None => History::earlier(store, time, services).await,
     }
 }
 

@@ -88,9 +88,6 @@ pub(crate) struct Anomaly {
     pub(crate) is_serious: bool,
     /// Whether it is a far worse stage of another anomaly.
     pub(crate) is_escalation: bool,
-    /// Whether it is an absence whose onset has moved on since an earlier run, as it does for spans that are late.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_late: bool,
     /// The share of its requests that other anomalies of its incident count too.
     pub(crate) repeated: f64,
     /// When its traces were read for an alert.

@@ -339,6 +339,7 @@ impl<S: Store> Diagnoser<'_, S> {
             }
             let mut observed = observe(store, store.sample(&scans).await?, &scans).await?;
             history.clean_baseline(lead, &mut observed.requests);
+            observed.add_late_gaps(&history.gaps);
             let environment = &lead.scope.environment;
             let traffic = count(
                 store,

@@ -63,7 +63,7 @@ pub(crate) fn was_steady(history: &History, scope: &Scope, line: &[Cell], per_mi
 impl<'a> Candidate<'a> {
     fn find(history: &'a History, scope: &Scope, line: &'a [Cell]) -> Option<Self> {
         let first = history.is_active.iter().position(|is_active| *is_active)?;
-        let searched = history.end.saturating_sub(SEARCHED / SECOND)..history.end.saturating_sub(LATE);
+        let searched = history.end.saturating_sub(SEARCHED / SECOND)..history.arrived_until(scope).saturating_sub(LATE);
         let disturbed = history.disturbed(&scope.environment, None);
         let traffic = Traffic::of_minutes(history.time_of(first) * SECOND, &line[first..]).without(&disturbed);
         let fall = traffic.fall(&[&Default::default()], 0, seconds_between(searched))?;

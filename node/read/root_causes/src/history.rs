@@ -9,9 +9,11 @@ use std::sync::LazyLock;
 use counts::definitions::CONSUMER;
 use counts::{Breakdown, Key, Plan, Series, Service, Sum, Table, Tally, bucket_nanos};
 use model::weight::ONE;
+use query::SearchPlan;
 use serde::{Deserialize, Serialize};
 
 use crate::disturbance::Disturbance;
+use crate::gaps::Gap;
 use crate::sampling::{SCANNED_SPANS, observe};
 use crate::unfinished::running_requests;
 use crate::{Question, search_for};
@@ -125,6 +127,7 @@ pub(crate) struct History {
     /// By environment: the last minute with a request.
     pub(crate) last_minutes: BTreeMap<String, usize>,
     pub(crate) disturbances: Vec<Disturbance>,
+    pub(crate) gaps: Vec<Gap>,
     /// The time from which no count is missing because it could not be read.
     pub(crate) whole_from: u64,
 }
@@ -167,14 +170,26 @@ impl History {
         Self::read(store, time, services, false).await
     }
 
+    /// Only the requests in the traces that match a search. Summaries know no attributes, so this scans the spans.
+    pub(crate) async fn of_traces<S: Store>(
+        store: &S,
+        time: Range<u64>,
+        search: &SearchPlan,
+    ) -> Result<Self, S::Error> {
+        // A search returns only its matching spans, and not every search can be an operand.
+        let whole_traces = search_for(&format!("({}) && {{ true }}", search.text()));
+        let filter = whole_traces.or_else(|_| search_for(search.text()))?;
+        let table = store.counts_among(Some(filter), plan_by_minute(&time)).await?;
+        Self::of_tables(store, time, vec![table]).await
+    }
+
     /// Reads at least these services, or all if none is named.
     async fn read<S: Store>(
         store: &S,
-        Range { start, end }: Range<u64>,
+        time: Range<u64>,
         services: &[String],
         needs_same_rules: bool,
     ) -> Result<Self, S::Error> {
-        let minutes = (end.div_ceil(60) - start / 60).max(1) as usize;
         let services = match services.len() {
             1..=SERVICES_MAX => Vec::from_iter(services.iter().cloned().map(Some)),
             _ => vec![None],
@@ -186,11 +201,16 @@ impl History {
                     .counts(Plan {
                         service,
                         needs_same_rules,
-                        ..plan(start / 60, 1, minutes)
+                        ..plan_by_minute(&time)
                     })
                     .await?,
             );
         }
+        Self::of_tables(store, time, tables).await
+    }
+
+    async fn of_tables<S: Store>(store: &S, time: Range<u64>, tables: Vec<Table>) -> Result<Self, S::Error> {
+        let (minutes, Range { start, end }) = (plan_by_minute(&time).steps as usize, time);
         let building = store.compute(move || {
             // Each scope becomes one series, whatever its cluster.
             let scope = |Key {
@@ -233,6 +253,7 @@ impl History {
                 is_active,
                 last_minutes,
                 disturbances: Vec::new(),
+                gaps: Vec::new(),
                 whole_from: 0,
             }
         });
@@ -383,6 +404,11 @@ impl History {
         series.points().for_each(|(at, tally)| tallies[at as usize] = tally);
         tallies
     }
+}
+
+fn plan_by_minute(time: &Range<u64>) -> Plan {
+    let first = time.start / 60;
+    plan(first, 1, time.end.div_ceil(60).saturating_sub(first).max(1) as usize)
 }
 
 pub(crate) fn plan(start_minute: u64, step_minutes: u64, steps: usize) -> Plan {

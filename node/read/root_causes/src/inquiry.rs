@@ -2,13 +2,13 @@
 //!
 //! | step | reads | when |
 //! |---|---|---|
-//! | history | the counts of the last two hours | without a start, or if the survey leaves traces out or finds nothing |
+//! | history | the counts of the last two hours | without a start, if spans may be late, or if the survey leaves traces out or finds nothing |
 //! | survey | a uniform sample of the window and its baseline; a small one where a large store is judged by counts | always |
 //! | waits | the spans that consumers link to | if there are such consumers |
-//! | counts | the requests to each operation over time | if a sample that decides has gaps in time |
+//! | counts | the requests to each operation over time | if a sample that decides has skipped chunks |
 //! | earlier days | the same counts | if requests have fallen, or there is an anomaly |
 //! | diagnosis | the traces of the operations that suffer | for an anomaly that no incident explains |
-//! | all-clear | the counts of the last two hours, and of a baseline before them | if nothing seems to have changed |
+//! | all-clear | the counts of the last two hours, and of a baseline before them; for a detailed search, those of its traces | if nothing seems to have changed |
 //! | details | statements, errors and attributes of a few traces | if there is a cause |
 
 use std::sync::Arc;
@@ -27,6 +27,7 @@ use crate::causes::CAUSES_MAX;
 use crate::detection::detect;
 use crate::diagnosis::{Diagnoser, TOGETHER};
 use crate::environments::{self, Survey};
+use crate::gaps::{CONFIRMED, Gap};
 use crate::history::History;
 use crate::pending::pending_changes;
 use crate::ranking::NOTES_MAX;
@@ -142,29 +143,51 @@ impl Question {
             None => self.in_last_hour(store, thresholds, &watch).await?,
         };
         let mut changes = changes.finish();
-        // Counts cannot be narrowed to the traces of any other search.
-        if changes.result.verdict == Verdict::Same && self.is_by_service() {
+        if changes.result.verdict == Verdict::Same {
             let history = match history {
                 Some(history) => history,
                 None => watch.with_disturbances(History::recent(store, self.end_unix_nanos / SECOND).await?),
             };
+            self.mention_late_spans::<S>(&history, &mut changes);
             Box::pin(self.check_all_clear(store, history, watch.baselines, thresholds, &mut changes)).await?;
             changes.notes.truncate(NOTES_MAX);
         }
         Ok(changes)
     }
 
+    /// Qualifies an all-clear with the longest delay, because the latest requests of that service are unknown.
+    fn mention_late_spans<S: Store>(&self, history: &History, changes: &mut Changes) {
+        let is_asked = |gap: &&Gap| {
+            let mut own = history.services.iter().filter(|service| gap.scope.is_of(service));
+            let search = self.search.as_deref().filter(|_| self.is_by_service());
+            search.is_none_or(|search| own.any(|service| matches::<S>(search, service)))
+        };
+        if let Some(gap) = history.late_gaps().filter(is_asked).max_by_key(|gap| gap.delay()) {
+            let (service, seconds) = (&gap.scope.service, (gap.delay() + 5) / 10 * 10);
+            changes.result.message += &format!("; the spans of {service} arrive about {seconds} seconds late");
+        }
+    }
+
     async fn in_window<S: Store>(&self, store: &S, thresholds: &Thresholds, watch: &Watch) -> Result<Draft, S::Error> {
+        let end = self.end_unix_nanos / SECOND;
+        let history = match watch.gaps.is_empty() {
+            true => None,
+            false => Some(Arc::new(watch.history(store, end).await?)),
+        };
+        let gaps = history.as_ref().map_or(&[][..], |history| &history.gaps);
         let Survey {
             mut changes, absences, ..
-        } = self.survey(store, thresholds, THOROUGH).await?;
-        self.add_absences(store, absences, watch, &mut changes).await;
+        } = self.survey(store, thresholds, THOROUGH, gaps).await?;
+        self.add_absences(store, absences, gaps, &mut changes).await;
         let may_lack_causes = changes.sampled || changes.causes.is_empty();
         if !(may_lack_causes && self.ago.is_none() && self.counts_suffice(thresholds)) {
-            return Ok((changes, None));
+            return Ok((changes, history));
         }
-        let history = Arc::new(History::recent(store, self.end_unix_nanos / SECOND).await?);
-        Box::pin(self.add_unsampled(store, &history, watch, &mut changes)).await?;
+        let history = match history {
+            Some(history) => history,
+            None => Arc::new(History::recent(store, end).await?),
+        };
+        Box::pin(self.add_unsampled(store, &history, &mut changes)).await?;
         Ok((changes, Some(history)))
     }
 
@@ -175,14 +198,14 @@ impl Question {
         watch: &Watch,
     ) -> Result<Draft, S::Error> {
         let end = self.end_unix_nanos / SECOND;
-        let mut history = History::recent(store, end).await?;
+        let mut history = watch.history(store, end).await?;
         let is_large_store = store.step(self.window(), SCANNED_SPANS / 2) > 1;
         let method = Method::choose(self.counts_suffice(thresholds), is_large_store, &history);
         let Survey {
             mut changes,
             mut absences,
             ..
-        } = self.survey(store, thresholds, method.depth()).await?;
+        } = self.survey(store, thresholds, method.depth(), &history.gaps).await?;
         // The alert's rules alone judge a drop in traffic, as soon as counts have a baseline for it.
         absences.retain(|absence| !history.knows_time_before(absence.cause.since));
         let unconfirmed = Vec::from_iter(
@@ -219,7 +242,7 @@ impl Question {
         changes.add_counted(counted.causes);
         changes.pending = counted.pending;
         if changes.causes.is_empty() {
-            Box::pin(self.add_absences(store, absences, watch, &mut changes)).await;
+            Box::pin(self.add_absences(store, absences, &history.gaps, &mut changes)).await;
             changes.start = changes.causes.first().map_or(changes.start, |cause| cause.since);
         }
         // `finish` replaces this verdict if there is a cause.
@@ -237,7 +260,7 @@ impl Question {
         *thresholds == Thresholds::default() && self.is_by_service()
     }
 
-    fn is_by_service(&self) -> bool {
+    pub(crate) fn is_by_service(&self) -> bool {
         let keys = ["service.name"].into_iter().chain(ENVIRONMENT).chain(NAMESPACE);
         let counted = Vec::from_iter(keys.map(|key| Field::attribute(Some(model::Scope::Resource), key)));
         self.search
@@ -245,7 +268,13 @@ impl Question {
             .all(|search| !search.needs_whole_trace() && search.fields().iter().all(|field| counted.contains(field)))
     }
 
-    async fn survey<S: Store>(&self, store: &S, thresholds: &Thresholds, depth: Depth) -> Result<Survey, S::Error> {
+    async fn survey<S: Store>(
+        &self,
+        store: &S,
+        thresholds: &Thresholds,
+        depth: Depth,
+        gaps: &[Gap],
+    ) -> Result<Survey, S::Error> {
         let mut scans = self.strided(store, depth.spans);
         if let Some(windows) = self.windows()
             && is_large_without_baseline(store, &scans).await?
@@ -261,12 +290,13 @@ impl Question {
         } else {
             sample(store, &mut scans).await?
         };
-        let has_gaps = sample.skips_chunks;
+        let skips_chunks = sample.skips_chunks;
         let is_partial = sample.is_partial();
-        let parts = observe_environments(store, sample, &scans).await?;
+        let mut parts = observe_environments(store, sample, &scans).await?;
+        parts.iter_mut().for_each(|part| part.add_late_gaps(gaps));
         let ranges = Vec::from_iter(scans.iter().rev().map(|scan| scan.window));
         // Counts cannot be narrowed to the traces of a search.
-        let traffic = match (has_gaps, &self.search) {
+        let traffic = match (skips_chunks, &self.search) {
             (true, None) if depth == THOROUGH => count(store, &ranges, entry_environments(&parts)).await?,
             _ => vec![Traffic::over(&ranges, STEP); parts.len()],
         };
@@ -278,8 +308,8 @@ impl Question {
                 let mut changes = question.explain(observed, &thresholds, level, depth.steps);
                 changes.sampled = is_partial;
                 changes.notes.extend(observed.releases.notes(window));
-                changes.notes.extend(unexported(&observed.requests, window));
-                if !has_gaps {
+                changes.notes.extend(unexported(observed, window));
+                if !skips_chunks {
                     traffic.add_sample(observed);
                 }
                 let absences = absences(observed, &traffic, window, |_| true, &mut changes.notes);
@@ -360,7 +390,6 @@ impl Question {
         &self,
         store: &S,
         history: &Arc<History>,
-        watch: &Watch,
         changes: &mut Changes,
     ) -> Result<(), S::Error> {
         let search = self.search.as_deref();
@@ -373,9 +402,8 @@ impl Question {
                 .filter(|cause| one.harm != Harm::Failure || cause.has_errors)
                 .any(|cause| cause.path.contains(&one.scope.service) && cause.may_be_in(&one.scope.environment));
             let begins_in_window = one.since + TOGETHER >= changes.start && one.seen > changes.start;
-            let is_late = one.harm == Harm::Absence && watch.has_late_spans(&one.scope.service, history.end);
             !is_explained
-                && !is_late
+                && !history.may_be_late(one, CONFIRMED)
                 && begins_in_window
                 && may_concern::<S>(search, one, history)
                 && history.knows_time_before(one.since)
@@ -405,14 +433,19 @@ impl Question {
     }
 
     /// Adds drops in traffic as causes, as notes if they are seasonal, or as pending while their spans may only be late.
-    async fn add_absences<S: Store>(&self, store: &S, absences: Vec<Absence>, watch: &Watch, changes: &mut Changes) {
+    async fn add_absences<S: Store>(&self, store: &S, absences: Vec<Absence>, gaps: &[Gap], changes: &mut Changes) {
         let now = self.now_unix_nanos / SECOND;
         for absence in absences.into_iter().take(CLUES_MAX) {
             let Cause { service, since, .. } = &absence.cause;
+            let is_unconfirmed = |gap: &Gap| {
+                gap.scope.service == *service
+                    && absence.cause.may_be_in(&gap.scope.environment)
+                    && gap.may_still_fill(*since, CONFIRMED, now)
+            };
             let days = EarlierDays::read(store, absence.first_hour(), &[], false).await;
             if days.is_seasonal_drop(&|key| absence.has(key), absence.first_hour(), absence.cause.old) {
                 changes.notes.push(absence.cause.into_note(SEASONAL));
-            } else if absence.may_be_late() && (now < since + SILENT || watch.has_late_spans(service, now)) {
+            } else if absence.may_be_late && (now < since + SILENT || gaps.iter().any(is_unconfirmed)) {
                 let seconds = now.saturating_sub(*since);
                 let message =
                     format!("the spans of {service} of the last {seconds} seconds are missing, and may only be late");

@@ -29,6 +29,7 @@ mod drops;
 mod environments;
 mod examples;
 mod fallout;
+mod gaps;
 mod grouping;
 mod history;
 mod impact;
@@ -119,12 +120,31 @@ struct Observed {
     weights: Vec<f64>,
     densities: Vec<Density>,
     budget: query::budget::Budget,
+    /// Of its services whose spans are late.
+    late_gaps: Vec<gaps::Gap>,
 }
 
 impl Observed {
     /// False once nobody waits for the answer, which is then discarded.
     fn is_wanted(&self) -> bool {
         self.budget.check().is_ok()
+    }
+
+    /// Takes those of the gaps that are late, and lie in one of its services and environments.
+    fn add_late_gaps(&mut self, gaps: &[gaps::Gap]) {
+        let operations = &self.requests.operations.entries;
+        let is_own = |gap: &&gaps::Gap| {
+            let scope = &gap.scope;
+            let mut own = operations.iter();
+            gap.is_late && own.any(|one| one.service == scope.service && one.environment == scope.environment)
+        };
+        self.late_gaps = gaps.iter().filter(is_own).cloned().collect();
+    }
+
+    /// The unix nanoseconds from which the spans of an operation are still on their way; `u64::MAX` unless they are late.
+    fn arrived_until(&self, service: &str, operation: &str) -> u64 {
+        let late = self.late_gaps.iter().find(|gap| gap.has_sampled(service, operation));
+        late.map_or(u64::MAX, |gap| gap.since * SECOND)
     }
 
     /// The stored requests that a sampled one stands for.
@@ -381,13 +401,19 @@ fn compare(
     let notes = report::notes(observed, &suspects, &effects, windows, &rules);
 
     let is_compared = |table: &&Table<'_>| table.old_rows().len() >= old_min && table.new_rows().len() >= new_min;
-    let compared = tables.iter().filter(is_compared);
-    let compared = compared.fold(0.0, |sum, table| sum + table.weight(table.new_rows()));
-    let in_window = requests
-        .rows
+    let compared = Vec::from_iter(tables.iter().filter(is_compared));
+    let operations = hashbrown::HashSet::<_>::from_iter(compared.iter().map(|table| table.operation));
+    let compared = compared
         .iter()
-        .filter(|row| is_within(windows.new, row.start_unix_nanos));
-    let compared = compared / Request::total_weight(in_window).max(1.0);
+        .fold(0.0, |sum, table| sum + table.weight(table.new_rows()));
+    // While the spans of a caller are late, the requests to its callees look like those of a new operation.
+    let whole_until = observed.late_gaps.iter().map(|gap| gap.since * SECOND).min();
+    let others = requests.rows.iter().filter(|row| {
+        is_within(windows.new, row.start_unix_nanos)
+            && whole_until.is_none_or(|until| row.start_unix_nanos < until)
+            && !operations.contains(requests.operation_of(row))
+    });
+    let compared = compared / (compared + Request::total_weight(others)).max(1.0);
     let (verdict, message) = match causes.first() {
         Some(cause) => (Verdict::Changed, cause.message.clone()),
         None => without_cause(totals.traces, compared),

@@ -85,7 +85,7 @@ pub(crate) async fn update<S: Store>(silent: &mut Vec<SilentService>, store: &S,
     let mut stopped = Vec::new();
     for (scope, last_minute) in history.last_minutes_of_services() {
         let since = history.time_of(last_minute + 1);
-        if since + SILENT > now {
+        if since + SILENT > history.arrived_until(&scope) {
             silent.retain(|known| known.scope() != scope);
         } else if now < since + SEARCHED / SECOND && silent.iter().all(|known| known.scope() != scope) {
             stopped.extend(silence_of(history, scope, last_minute));

@@ -80,6 +80,7 @@ async fn observe_parts<S: Store>(
                 weights: weights.clone(),
                 densities: sample.densities.clone(),
                 budget: budget.clone(),
+                late_gaps: Vec::new(),
             }
         };
         Vec::from_iter(parts.into_iter().map(resolve))

@@ -21,11 +21,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::all_clear::Baseline;
 use crate::anomaly::{Anomaly, Harm};
-use crate::answer::{Cause, Findings, Note, NoteKind};
+use crate::answer::{Cause, Findings, Note};
 use crate::attribution::BRIEF;
 use crate::detection::{ANOMALIES_MAX, BASELINE_MIN, detect};
 use crate::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
 use crate::disturbance::Disturbance;
+use crate::gaps::{CONFIRMED, Gap};
 use crate::history::{History, RECENT, Scope};
 use crate::incident::Incident;
 use crate::inquiry::may_concern;
@@ -39,11 +40,10 @@ use comparison::SECOND;
 use comparison::answer::Kind;
 use comparison::store::Store;
 
-/// The onset of a silence has to stay in place for this long. It moves on if spans are only always late.
-const CONFIRMED: u64 = 120;
-/// A silence is pending once its onset has stayed in place for this long.
+/// A drop in traffic is pending once its gap has stayed in place for this long.
 const NOTICED: u64 = 50;
-const ONSET_ERROR: u64 = 20;
+/// Detection runs regularly if it has advanced the watch within this time.
+const CURRENT: u64 = 120;
 /// The traces of a dismissed anomaly are read again after a quarter of its age, or after this time.
 const DISMISSED_MAX: u64 = 300;
 /// A large store has its lags read in one half minute of this time. It is a prime, so that any interval of runs meets some.
@@ -52,7 +52,7 @@ const SMALL_CELLS: usize = 5_000;
 /// Blocks alone do not tell a small store: a busy tenant may be new, or have most of its spans in memory.
 const SMALL_SPANS_PER_MINUTE: u64 = 6_000;
 /// A watch that was not advanced for this long says nothing about the present.
-const STALE: u64 = 600;
+pub(crate) const STALE: u64 = 600;
 /// Incidents of errors count apart from the others, so that many slow services hide no outage.
 const INCIDENTS_MAX: usize = 10;
 const DISTURBANCES_MAX: usize = 100;
@@ -64,8 +64,8 @@ pub struct Watch {
     advanced: u64,
     incidents: Vec<Incident>,
     dismissed: Vec<Anomaly>,
-    /// Absences as they were first seen.
-    silences: Vec<Anomaly>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) gaps: Vec<Gap>,
     /// On the dismissed anomalies.
     notes: Vec<Note>,
     /// The changes that may open an incident. They are found anew in each run.
@@ -100,7 +100,7 @@ pub enum Removal {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Alert,
-    /// Unless detection runs regularly, a silence counts at first sight.
+    /// A drop in traffic counts at first sight, unless detection has seen its gap.
     Answer,
     /// The same, with the anomalies that are over.
     AnswerOfLargeStore,
@@ -120,25 +120,43 @@ impl Watch {
         self.silent_services.iter().filter(|one| one.is_unexpected)
     }
 
-    /// The part that a view of whole services may use. An answer reads only the baselines of the services that it sees.
+    /// The part that a view may use. An answer reads only the baselines and gaps of the services that it sees. A view that has
+    /// only parts of services counts its baselines itself.
     #[must_use]
-    pub fn for_view(self) -> Self {
+    pub fn for_view(self, has_whole_services: bool) -> Self {
+        let visible = |baseline: Baseline| match has_whole_services {
+            true => baseline,
+            false => baseline.without_counts(),
+        };
         Self {
-            baselines: self.baselines,
+            baselines: self.baselines.into_iter().map(visible).collect(),
+            gaps: self.gaps,
             ..Self::default()
         }
     }
 
-    /// Whether the latest spans of a service keep arriving, although none is recent.
-    pub(crate) fn has_late_spans(&self, service: &str, now: u64) -> bool {
-        let is_late = |first: &Anomaly| first.is_late && first.scope.service == service && now < first.seen + CONFIRMED;
-        self.is_current(now) && self.silences.iter().any(is_late)
+    /// The recent counts for an answer, with the gaps that detection has seen.
+    pub(crate) async fn history<S: Store>(&self, store: &S, end: u64) -> Result<History, S::Error> {
+        let history = History::recent(store, end).await?;
+        match self.gaps.is_empty() {
+            true => Ok(history),
+            false => self.with_gaps(store, history, false).await,
+        }
+    }
+
+    async fn with_gaps<S: Store>(&self, store: &S, mut history: History, adds_new: bool) -> Result<History, S::Error> {
+        let known = self.gaps.clone();
+        let following = store.compute(move || {
+            history.follow_gaps(&known, adds_new);
+            history
+        });
+        following.await
     }
 
     /// The state at this time. `store` has the recent counts, and `traces` is read for everything else: it may fail, or run out of time.
     ///
     /// Errors: those of `store`.
-    pub async fn advance<S: Store>(self, store: &S, traces: &S, now_unix_nanos: u64) -> Result<Run, S::Error> {
+    pub async fn advance<S: Store>(mut self, store: &S, traces: &S, now_unix_nanos: u64) -> Result<Run, S::Error> {
         let now = now_unix_nanos / SECOND;
         let mut history = History::recent(store, now).await?;
         if history.is_blind() {
@@ -155,7 +173,10 @@ impl Watch {
         if is_small || now % LAGS_EVERY < 30 {
             history.add_lags(traces).await.ok();
         }
-        let history = self.with_disturbances(history);
+        let history = self.with_disturbances(self.with_gaps(store, history, true).await?);
+        self.gaps.clone_from(&history.gaps);
+        // Release 0.6 stored no baselines, and none of its incidents may close unchecked.
+        self.note_baselines(traces, &history).await;
         let was_open = Vec::from_iter(self.open_incidents().into_iter().map(|incident| incident.cause.since));
         let mut watch = self.step(traces, &history, Purpose::Alert, None).await?;
         for incident in &mut watch.incidents {
@@ -168,13 +189,12 @@ impl Watch {
             change.measure(traces, &history).await;
         }
         watch.note_disturbances(now);
-        watch.note_baselines(&history);
+        watch.note_baselines(traces, &history).await;
         Box::pin(missing_spans::update(&mut watch.silent_services, traces, &history)).await;
         let is_quiet = [&watch.incidents, &watch.pending]
             .iter()
             .all(|incidents| incidents.is_empty())
-            && watch.dismissed.is_empty()
-            && watch.silences.is_empty();
+            && watch.dismissed.is_empty();
         watch.advanced = if is_quiet { 0 } else { now };
         Ok(Run {
             watch,
@@ -188,7 +208,8 @@ impl Watch {
         Arc::new(history)
     }
 
-    fn note_baselines(&mut self, history: &History) {
+    /// A failed read of `store` is repeated in the next run.
+    async fn note_baselines<S: Store>(&mut self, store: &S, history: &History) {
         let mut former = std::mem::take(&mut self.baselines);
         let mut open = Vec::from_iter(self.incidents.iter().filter(|incident| incident.is_open));
         open.sort_by_key(|incident| incident.cause.since);
@@ -197,14 +218,15 @@ impl Watch {
             // The minute before the onset may hold its first seconds.
             let end = incident.cause.since.saturating_sub(60);
             let time = end.saturating_sub(BASELINE / SECOND)..end;
-            for scope in incident
-                .services()
-                .into_iter()
-                .filter(|scope| noted.insert(scope.clone()))
-            {
-                let known = former.extract_if(.., |known| known.scope == scope).next();
-                let counted = || Baseline::of(history, &scope, &history.service_line(&scope), time.clone());
-                self.baselines.extend(known.or_else(counted));
+            let mut services = incident.services();
+            services.retain(|scope| noted.insert(scope.clone()));
+            for scope in services {
+                if let Some(at) = former.iter().position(|known| known.scope == scope) {
+                    self.baselines.push(former.swap_remove(at));
+                } else {
+                    let counting = Box::pin(Baseline::read(store, history, &scope, time.clone()));
+                    self.baselines.extend(counting.await);
+                }
             }
         }
     }
@@ -241,8 +263,10 @@ impl Watch {
 
     /// Whether it has findings, and was last advanced before this time.
     pub fn is_older_than(&self, time: u64) -> bool {
-        // Silent services do not set `advanced`, because that would cost a write in each run after any job has ended.
-        let has_older_silence = self.advanced == 0 && self.silent_services.iter().any(|one| one.since < time);
+        // Silent services and gaps do not set `advanced`, because that would cost a write in each run after any job has ended.
+        let silences = self.silent_services.iter().map(|one| one.since);
+        let mut onsets = silences.chain(self.gaps.iter().map(|gap| gap.since));
+        let has_older_silence = self.advanced == 0 && onsets.any(|since| since < time);
         (1..time).contains(&self.advanced) || has_older_silence
     }
 
@@ -264,6 +288,8 @@ impl Watch {
         self.notes.retain(|note| removal(note.since..advanced).is_none());
         self.dismissed
             .retain(|anomaly| removal(anomaly.since..anomaly.seen) != Some(Removal::All));
+        self.gaps
+            .retain(|gap| gap.scope.operation.is_none() || removal(gap.since..gap.noted) != Some(Removal::All));
         self.incidents.retain_mut(|incident| {
             match removal(incident.cause.since..incident.seen) {
                 None => return true,
@@ -285,6 +311,7 @@ impl Watch {
         watch.pending.retain(|change| change.cause.since <= time);
         watch.notes.retain(|note| note.since <= time);
         watch.baselines = Vec::from_iter(self.baselines.iter().filter(|one| one.end <= time).cloned());
+        watch.gaps = Vec::from_iter(self.gaps.iter().filter(|gap| gap.noted < time + STALE).cloned());
         watch
     }
 
@@ -320,20 +347,18 @@ impl Watch {
             search: None,
             counted: &counted,
         };
-        let is_current = purpose == Purpose::Alert || watch.is_current(now);
         watch.record(diagnoser.diagnose(anomalies.clone()).await?, now);
-        anomalies.retain(|one| watch.is_pending(one, now, is_current));
+        anomalies.retain(|one| {
+            watch.is_pending(one, now) && !(purpose == Purpose::Alert && history.may_be_late(one, NOTICED))
+        });
         watch.set_pending(pending_changes(store, history, anomalies).await, now);
         Ok(watch)
     }
 
-    /// `is_current` is whether detection runs regularly, so that it can tell a silence from spans that are always late.
-    fn is_pending(&self, anomaly: &Anomaly, now: u64, is_current: bool) -> bool {
+    fn is_pending(&self, anomaly: &Anomaly, now: u64) -> bool {
         let open = self.incidents.iter().filter(|incident| incident.is_open);
         let mut judged = open.flat_map(|incident| &incident.anomalies).chain(&self.dismissed);
-        let is_noticed = |first: &Anomaly| first.includes(anomaly) && first.seen + NOTICED <= now;
-        let may_be_late = anomaly.harm == Harm::Absence && is_current && !self.silences.iter().any(is_noticed);
-        anomaly.is_present(now) && !may_be_late && !judged.any(|one| one.includes(anomaly) && one.seen > anomaly.since)
+        anomaly.is_present(now) && !judged.any(|one| one.includes(anomaly) && one.seen > anomaly.since)
     }
 
     fn set_pending(&mut self, causes: Vec<Cause>, now: u64) {
@@ -352,7 +377,7 @@ impl Watch {
     }
 
     fn is_current(&self, now: u64) -> bool {
-        self.advanced.abs_diff(now) < CONFIRMED
+        self.advanced.abs_diff(now) < CURRENT
     }
 
     fn record(&mut self, found: Diagnosis, now: u64) {
@@ -425,23 +450,7 @@ impl Watch {
     }
 
     /// The causes of all incidents, and the notes on anomalies that are none.
-    pub(crate) fn findings(mut self, now: u64) -> Findings {
-        // Such a silence was already old when it was first seen, so its onset has moved.
-        if let Some(late) = self
-            .silences
-            .iter()
-            .find(|first| first.is_serious && now < first.seen + CONFIRMED && self.is_current(now))
-        {
-            let (service, minutes) = (late.scope.service.clone(), now.saturating_sub(late.since) / 60);
-            let message =
-                format!("the spans of {service} of the last {minutes} minutes are missing, and may only be late");
-            self.notes.push(Note {
-                kind: NoteKind::Spans,
-                service,
-                message,
-                since: late.since,
-            });
-        }
+    pub(crate) fn findings(self, now: u64) -> Findings {
         Findings {
             causes: self
                 .incidents
@@ -456,7 +465,6 @@ impl Watch {
     /// The anomalies whose traces have to be read.
     fn new_anomalies(&mut self, history: &History, purpose: Purpose) -> Vec<Anomaly> {
         let now = history.end;
-        let is_current = purpose == Purpose::Alert || self.is_current(now);
         let explained = self.incidents.iter().filter(|incident| !incident.is_unexplained);
         let (open, closed): (Vec<_>, Vec<_>) = explained.partition(|incident| incident.is_open);
         let known = Vec::from_iter(open.iter().flat_map(|incident| &incident.anomalies));
@@ -493,20 +501,8 @@ impl Watch {
 
         self.dismissed
             .retain(|one| now < one.diagnosed + (one.diagnosed.saturating_sub(one.since) / 4).min(DISMISSED_MAX));
-        let is_same_silence = |one: &Anomaly, other: &Anomaly| {
-            one.includes(other) && other.since < one.since + ONSET_ERROR.max((10.0 / one.usual) as u64)
-        };
-        let silences = std::mem::take(&mut self.silences);
         for new in &mut found {
-            if new.harm == Harm::Absence {
-                let known = silences.iter().find(|first| is_same_silence(first, new));
-                let first = known.cloned().unwrap_or_else(|| Anomaly {
-                    is_late: silences.iter().any(|earlier| earlier.includes(new)),
-                    ..new.clone()
-                });
-                new.is_serious &= !is_current || first.seen + CONFIRMED <= now;
-                self.silences.push(first);
-            }
+            new.is_serious &= !history.may_be_late(new, CONFIRMED);
             // Harm that began with an incident's is mostly its effect on further callers, so other anomalies get the first rounds.
             if known.iter().any(|one| {
                 one.harm == new.harm

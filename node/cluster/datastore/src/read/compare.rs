@@ -227,8 +227,15 @@ impl Store for Comparison<'_> {
         Ok(all)
     }
 
-    async fn counts(&self, plan: counts::Plan) -> Result<counts::Table, Stop> {
-        let plan = CountsPlan { plan, filter: None };
+    async fn counts_among(
+        &self,
+        filter: Option<Arc<query::SearchPlan>>,
+        mut plan: counts::Plan,
+    ) -> Result<counts::Table, Stop> {
+        if filter.is_some() {
+            plan.exact = Some(plan.used_steps());
+        }
+        let plan = CountsPlan { plan, filter };
         let counting = Box::pin(self.snapshot.counts(self.tenants, &self.cuts, &plan, &self.context));
         let (mut counts, mut stats) = self.in_time(counting).await??;
         // Older blocks without names only shorten the baseline. An erasure or an upgrade must not stop the alert.

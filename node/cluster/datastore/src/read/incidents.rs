@@ -114,19 +114,12 @@ impl Reader {
         notices.set_of(NOTICE, part, notice);
     }
 
-    /// The incidents that an answer has to know. They tell of whole services, so only a view of such gets their baselines.
+    /// The incidents that an answer has to know. They tell of whole services, so a view gets only [a part](Watch::for_view).
     pub(super) async fn watch_for(&self, query: &ChangesQuery) -> Watch {
         let [tenant] = &*query.tenants else {
             return Watch::default();
         };
         let rules = self.node_context.classification_rules().of(tenant);
-        if query
-            .view
-            .as_ref()
-            .is_some_and(|view| !view.is_of_whole_services(&rules))
-        {
-            return Watch::default();
-        }
         let policy = self.policy(tenant);
         let loaded = timeout(
             LOAD_TIMEOUT,
@@ -134,7 +127,10 @@ impl Reader {
         )
         .await;
         let watch = loaded.ok().and_then(Result::ok).unwrap_or_default();
-        if query.view.is_some() { watch.for_view() } else { watch }
+        match &query.view {
+            Some(view) => watch.for_view(view.is_of_whole_services(&rules)),
+            None => watch,
+        }
     }
 
     pub(super) async fn list_incidents(&self, query: IncidentsQuery) -> Result<Listing, ApiError> {

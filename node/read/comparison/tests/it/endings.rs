@@ -8,7 +8,8 @@ use futures::FutureExt as _;
 use model::SpanTable;
 use root_causes::{Ending, Question, Removal, Watch};
 
-use crate::fixture::{NOW, SECOND, Tables, each_second, question, table, trace_at};
+use crate::fixture::{NOW, SECOND, Tables, changes, each_second, question, search, table, trace_at};
+use crate::situations::chance;
 
 const ONSET: u64 = 1_800;
 const DAY: u64 = 86_400;
@@ -135,7 +136,8 @@ fn only_latency_becomes_the_new_baseline() {
         );
 
         // Neither the window nor a view has the time before the incident.
-        for (watch, start) in [(watch.clone(), Some(DAY + 2_100)), (watch.clone().for_view(), None)] {
+        let views = [true, false].map(|has_whole_services| (watch.clone().for_view(has_whole_services), None));
+        for (watch, start) in views.into_iter().chain([(watch.clone(), Some(DAY + 2_100))]) {
             let result = asked(&spans, &watch, start, DAY + 2_400);
             assert_eq!(result.verdict == Verdict::Same, !fails, "{result:?}");
         }
@@ -191,6 +193,79 @@ fn failures_without_a_cause_are_no_all_clear() {
 }
 
 #[test]
+fn a_detailed_search_is_judged_by_the_requests_in_its_traces() {
+    // The new endpoint has no baseline, and fails only behind `web`, for one plan.
+    let spans = each_second(0..3_600, |at| {
+        let plan = ["free", "paid"][at as usize % 2];
+        let (name, error) = match at >= 2_400 && at % 8 == 0 {
+            true => ("Refund", "broken"),
+            false => ("Charge", ""),
+        };
+        format!("1 0 web server Buy 0 10 plan={plan}\n2 1 pay server {name} 1 5 {error}")
+    });
+    for (start, plan) in [None, Some(2_400)]
+        .into_iter()
+        .flat_map(|start| [(start, "free"), (start, "paid")])
+    {
+        let asked = Question {
+            search: Some(search(&format!("{{ span.plan = \"{plan}\" }}"))),
+            ..question(start, 3_600)
+        };
+        let result = changes(&asked, &spans).result;
+        assert_eq!(result.verdict == Verdict::Same, plan == "paid", "{start:?}: {result:?}");
+    }
+}
+
+#[test]
+fn an_incident_that_was_stored_without_baselines_gets_them() {
+    let spans = sparse(0..14_400, 10, |at| buy(10, at >= ONSET));
+    let mut stored = serde_json::to_value(watched(&spans, Watch::default(), [ONSET + 300])).unwrap();
+    stored.as_object_mut().unwrap().remove("baselines").unwrap();
+    let watch = watched(&spans, serde_json::from_value(stored).unwrap(), [14_400]);
+    let result = asked(&spans, &watch, Some(14_100), 14_400);
+    assert!(result.message.starts_with("web fails in 100 %"), "{result:?}");
+}
+
+#[test]
+fn failures_that_fill_the_baseline_or_have_none_are_no_all_clear() {
+    let end = 8_000;
+    // The share of failures in a second; `None` while the service has no requests.
+    let slow_rise: fn(u64) -> Option<f64> = |at| Some(0.1 + at as f64 / 40_000.0);
+    let long_outage: fn(u64) -> Option<f64> = |at| Some(if at >= 3_000 { 0.5 } else { 0.0 });
+    let broken_return: fn(u64) -> Option<f64> = |at| (!(3_000..7_700).contains(&at)).then_some((at / 7_700) as f64);
+    let new_service: fn(u64) -> Option<f64> = |at| (at >= 4_000).then_some(1.0);
+    let steady: fn(u64) -> Option<f64> = |_| Some(0.4);
+    for (name, share, is_same) in [
+        ("slow rise", slow_rise, false),
+        ("long outage", long_outage, false),
+        ("broken return", broken_return, false),
+        ("new service", new_service, false),
+        ("steady", steady, true),
+    ] {
+        let spans = each_second(0..end, |at| {
+            let own = share(at).map(|share| buy(10, chance([at, 0, 0]) < share));
+            format!("2 0 other server Get 0 5\n{}", own.unwrap_or_default())
+        });
+        for (start, filter) in [
+            (None, None),
+            (Some(end - 300), None),
+            (Some(end - 300), Some("{ duration > 1ms }")),
+        ] {
+            let asked = Question {
+                search: filter.map(search),
+                ..question(start, end)
+            };
+            let result = changes(&asked, &spans).result;
+            assert_eq!(
+                result.verdict == Verdict::Same,
+                is_same,
+                "{name} {start:?} {filter:?}: {result:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn an_outage_in_the_baseline_excuses_no_later_failures() {
     let spans = each_second(0..3_600, |at| {
         buy(10, (1_800..2_280).contains(&at) || (at >= 3_300 && at % 5 == 0))
@@ -206,14 +281,6 @@ fn missing_spans_are_an_outage_only_once_they_cannot_be_late() {
     let spans = each_second(0..ONSET, |_| buy(10, false));
     let verdicts = [90, 270].map(|age| asked(&spans, &Watch::default(), Some(ONSET - 200), ONSET + age).verdict);
     assert_eq!(verdicts, [Verdict::Inconclusive, Verdict::Changed]);
-
-    let mut watch = Watch::default();
-    let arrived = |at: u64| each_second(0..at - 360, |_| buy(10, false));
-    for at in [2_400, 2_460] {
-        watch = watched(&arrived(at), watch, [at]);
-    }
-    let result = asked(&arrived(2_460), &watch, Some(1_860), 2_460);
-    assert!(result.message.contains("may only be late"), "{result:?}");
 }
 
 #[test]
@@ -224,10 +291,7 @@ fn the_examples_differ_only_in_the_fault() {
         let declined = if at % 5 == 2 { "declined" } else { "" };
         format!("1 0 web server Buy 0 {end}\n2 1 web client POST 1 3 server.address=bank {declined}")
     });
-    let traces = crate::fixture::changes(&question(Some(300), 600), &spans)
-        .causes
-        .remove(0)
-        .traces;
+    let traces = changes(&question(Some(300), 600), &spans).causes.remove(0).traces;
     let is_declined = |trace: String| (u64::from_str_radix(&trace, 16).unwrap() - 1) % 5 == 2;
     assert_eq!([traces.old, traces.new].map(is_declined), [false; 2]);
 }

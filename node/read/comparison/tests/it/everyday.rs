@@ -282,7 +282,7 @@ impl Store for Counting<'_> {
         self.0.collect(plan).await
     }
 
-    async fn counts(&self, _: counts::Plan) -> query::Result<counts::Table> {
+    async fn counts_among(&self, _: Option<Arc<query::SearchPlan>>, _: counts::Plan) -> query::Result<counts::Table> {
         panic!("no requests are missing, and the sample is whole")
     }
 

@@ -105,7 +105,7 @@ impl Store for Tables<'_> {
     }
 
     /// A call goes to the host in `server.address`, and is answered by the service in `callee`.
-    async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
+    async fn counts_among(&self, filter: Option<Arc<SearchPlan>>, plan: counts::Plan) -> query::Result<counts::Table> {
         let (mut cells, budget, window) = (Vec::new(), Budget::new(Limits::default()), plan.unix_nanos());
         for chunk in self.tables.iter().map(|table| TableChunk::new(table)) {
             if chunk.time_range().end_unix_nanos < *window.start()
@@ -121,7 +121,10 @@ impl Store for Tables<'_> {
                 Breakdown::Calls => counts::Role::Call,
                 _ => counts::Role::Request,
             };
-            let is_counted = |row: &u32| classified.verdict(*row).role == role;
+            let matches = filter.as_ref().map(|filter| reader.matches(filter)).transpose()?;
+            let is_counted = |row: &u32| {
+                classified.verdict(*row).role == role && matches.as_ref().is_none_or(|rows| rows[*row as usize])
+            };
             let rows = Vec::from_iter(
                 (0..starts.len() as u32)
                     .filter(|row| window.contains(&starts[*row as usize]))
@@ -226,8 +229,8 @@ impl Store for Unsampled<'_> {
         self.traces.collect(plan).await
     }
 
-    async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
-        self.counts.counts(plan).await
+    async fn counts_among(&self, filter: Option<Arc<SearchPlan>>, plan: counts::Plan) -> query::Result<counts::Table> {
+        self.counts.counts_among(filter, plan).await
     }
 
     fn chunk_of(spans: &SpanTable) -> impl Chunk {

@@ -41,7 +41,7 @@ impl Store for Recording<'_> {
         self.tables.collect(plan).await
     }
 
-    async fn counts(&self, _: counts::Plan) -> query::Result<counts::Table> {
+    async fn counts_among(&self, _: Option<Arc<query::SearchPlan>>, _: counts::Plan) -> query::Result<counts::Table> {
         Ok(counts::Table::default())
     }
 

@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use model::SpanTable;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::TimeRange;
-use root_causes::{Changes, Incident, NoteKind, Removal, Watch};
+use root_causes::{Changes, Incident, Removal, Watch};
 use traffic::incidents::named;
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 
@@ -411,8 +411,12 @@ impl Store for Unreliable<'_> {
         self.0.collect(plan).await
     }
 
-    async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
-        self.0.counts(plan).await
+    async fn counts_among(
+        &self,
+        filter: Option<Arc<query::SearchPlan>>,
+        plan: counts::Plan,
+    ) -> query::Result<counts::Table> {
+        self.0.counts_among(filter, plan).await
     }
 
     fn chunk_of(spans: &SpanTable) -> impl query::source::Chunk {
@@ -500,7 +504,7 @@ fn spans_that_come_ever_later_are_called_late() {
     let (all, watch) = polled(ONSET..2_701, |at| parts[..(ONSET + at) as usize / 60].iter().collect());
     let found = answer(&each_second(0..2_250, |_| slow_if(false)), false, &watch, None, 2_700);
     assert!(all.is_empty() && found.causes.is_empty(), "{all:?} {found:?}");
-    assert_eq!(found.notes[0].kind, NoteKind::Spans);
+    assert!(found.result.message.ends_with("450 seconds late"), "{found:?}");
 }
 
 #[test]
