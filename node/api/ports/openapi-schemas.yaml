@@ -1633,7 +1633,7 @@ StoredTenant:
 NodeLoad:
   type: object
   description: "A node's load, as the autoscaler reads it."
-  required: [ageSeconds, ingestBytesPerSecond, ingestRequestsPerSecond, rejectedSpansPerSecond, cpuMillis, foregroundCpuMillis, memoryBytes, cacheBytes, walPercent, queryQueue]
+  required: [ageSeconds, ingestBytesPerSecond, ingestRequestsPerSecond, rejectedSpansPerSecond, cpuMillis, foregroundCpuMillis, jobCpuMillis, memoryBytes, cacheBytes, queryMemoryBytes, walPercent, queryQueue]
   properties:
     ageSeconds: {type: integer, format: int64, description: The age of these measurements.}
     ingestBytesPerSecond: {type: integer, format: int64}
@@ -1641,8 +1641,10 @@ NodeLoad:
     rejectedSpansPerSecond: {type: integer, format: int64, description: Refused because the node is full.}
     cpuMillis: {type: integer, format: int64, description: Thousandths of a CPU.}
     foregroundCpuMillis: {type: integer, format: int64, description: "The part that receives, forwards and replicates."}
+    jobCpuMillis: {type: integer, format: int64, description: The part that merges and indexes.}
     memoryBytes: {type: integer, format: int64}
     cacheBytes: {type: integer, format: int64, description: The part in caches.}
+    queryMemoryBytes: {type: integer, format: int64, description: The part that running queries hold.}
     walPercent: {type: integer, format: int64, description: Of the log's disk quota.}
     queryQueue: {type: integer, format: int64, description: Queries that wait behind the node's limit.}
 SpanMetricsStatus:

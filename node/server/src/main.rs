@@ -85,7 +85,9 @@ fn run(command: Command) -> anyhow::Result<()> {
             }
             tune_allocator();
             let (runtime, background_runtime) = (runtime()?, process::cpu::background_runtime()?);
-            exit(runtime.block_on(standalone(settings, &args, background_runtime.handle().clone())))
+            let job_runtime = process::cpu::job_runtime()?;
+            let (background, jobs) = (background_runtime.handle().clone(), job_runtime.handle().clone());
+            exit(runtime.block_on(standalone(settings, &args, background, jobs)))
         }
         Command::Scanner(args) => {
             let (settings, runtime) = (valid(args.settings()), runtime()?);
@@ -127,6 +129,7 @@ async fn standalone(
     settings: settings::NodeSettings,
     args: &ServeArgs,
     background_runtime: tokio::runtime::Handle,
+    job_runtime: tokio::runtime::Handle,
 ) -> anyhow::Result<()> {
     let out = &mut &*STDOUT;
     telemetry::output::queue_panics();
@@ -135,6 +138,7 @@ async fn standalone(
     let stop = stop_on_signal()?;
     let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
     context.background_runtime = Some(background_runtime);
+    context.job_runtime = Some(job_runtime);
     context.are_rules_checked = args.rules_checked;
     let flags = args.clone();
     context.apply_flags = Arc::new(move |settings| flags.apply_flags(settings));

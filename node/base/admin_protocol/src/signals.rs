@@ -16,9 +16,13 @@ pub struct Signals {
     pub cpu_millis: u64,
     /// The part of `cpu_millis` that receives, forwards and replicates, without queries and jobs.
     pub foreground_cpu_millis: u64,
+    /// The part of `cpu_millis` that merges and indexes.
+    pub job_cpu_millis: u64,
     pub memory_bytes: u64,
     /// The part of `memory_bytes` in caches, which fill up on any number of nodes.
     pub cache_bytes: u64,
+    /// The part of `memory_bytes` that running queries hold.
+    pub query_memory_bytes: u64,
     /// Usage of the log's disk quota, in percent.
     pub wal_percent: u64,
     /// Queries that wait behind the node's limit, not behind their tenant's.

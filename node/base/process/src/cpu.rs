@@ -6,8 +6,9 @@
 //! queries.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::runtime::Handle;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
@@ -30,14 +31,31 @@ const NICENESS: i32 = 5;
 #[cfg(target_os = "linux")]
 const NICENESS_MAX: i32 = 19;
 
-/// The name of the threads of [`background_runtime`].
+/// The names of the threads of [`background_runtime`] and [`job_runtime`].
 pub(crate) const BACKGROUND_THREAD: &str = "background";
+pub(crate) const JOB_THREAD: &str = "jobs";
+/// An idle thread of jobs outlasts two polls of the load, because its CPU time disappears with it.
+const JOB_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(90);
 
-/// The runtime that answers queries, merges and indexes at a lower priority, so that senders do not wait for that work.
+/// The runtime that answers queries at a lower priority, so that senders do not wait for that work.
 ///
 /// Its threads must not enter the other runtime to start blocking threads, which would inherit their niceness for good.
-pub fn background_runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
+pub fn background_runtime() -> std::io::Result<Runtime> {
+    low_priority().thread_name(BACKGROUND_THREAD).build()
+}
+
+/// The runtime that merges and indexes, at the same priority. It is a separate one so that the load signals can tell the CPU
+/// time of jobs from that of queries.
+pub fn job_runtime() -> std::io::Result<Runtime> {
+    let mut builder = low_priority();
+    builder
+        .thread_name(JOB_THREAD)
+        .thread_keep_alive(JOB_THREAD_KEEP_ALIVE)
+        .build()
+}
+
+fn low_priority() -> Builder {
+    let mut builder = Builder::new_multi_thread();
     // Linux keeps a niceness for each thread, and a thread inherits that of its parent: so the value is computed once.
     #[cfg(target_os = "linux")]
     {
@@ -50,7 +68,8 @@ pub fn background_runtime() -> std::io::Result<tokio::runtime::Runtime> {
             }
         });
     }
-    builder.enable_all().thread_name(BACKGROUND_THREAD).build()
+    builder.enable_all();
+    builder
 }
 
 /// Runs `work` as a task of `runtime`, or here without one. Cancel: the task is aborted.

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::cpu::BACKGROUND_THREAD;
+use crate::cpu::{BACKGROUND_THREAD, JOB_THREAD};
 
 const OWN_PROCESS: &str = "/proc/self";
 
@@ -19,7 +19,7 @@ pub fn cpu_time() -> Option<Duration> {
 pub struct CpuTime {
     pub total: Duration,
     /// By thread id, because the time of a thread disappears with it.
-    foreground: BTreeMap<OsString, Duration>,
+    threads: BTreeMap<OsString, Stat>,
 }
 
 impl CpuTime {
@@ -29,26 +29,44 @@ impl CpuTime {
 
     fn below(process: &Path) -> Self {
         let threads = std::fs::read_dir(process.join("task")).into_iter().flatten().flatten();
-        let foreground = threads.filter_map(|thread| {
-            let stat = Stat::read(&thread.path())?;
-            (!stat.is_background).then(|| (thread.file_name(), stat.time))
-        });
+        let threads = threads.filter_map(|thread| Some((thread.file_name(), Stat::read(&thread.path())?)));
         Self {
-            foreground: foreground.collect(),
+            threads: threads.collect(),
             total: Stat::read(process).map(|stat| stat.time).unwrap_or_default(),
         }
     }
 
-    /// The time since `earlier` outside the background runtime. Threads that have ended meanwhile are left out.
+    /// The time since `earlier` outside the runtimes of lower priority.
     pub fn foreground_since(&self, earlier: &Self) -> Duration {
-        let before = |thread| earlier.foreground.get(thread).copied().unwrap_or_default();
-        let threads = self.foreground.iter();
-        threads.map(|(thread, time)| time.saturating_sub(before(thread))).sum()
+        self.since(earlier, Work::Foreground)
+    }
+
+    /// The time since `earlier` in the runtime of jobs.
+    pub fn jobs_since(&self, earlier: &Self) -> Duration {
+        self.since(earlier, Work::Jobs)
+    }
+
+    /// Threads that have ended meanwhile are left out.
+    fn since(&self, earlier: &Self, work: Work) -> Duration {
+        let before = |thread| earlier.threads.get(thread).map_or(Duration::ZERO, |stat| stat.time);
+        let threads = self.threads.iter().filter(|(_, stat)| stat.work == work);
+        threads
+            .map(|(thread, stat)| stat.time.saturating_sub(before(thread)))
+            .sum()
     }
 }
 
+/// What a thread is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Work {
+    Foreground,
+    Queries,
+    Jobs,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Stat {
-    is_background: bool,
+    work: Work,
     time: Duration,
 }
 
@@ -60,7 +78,11 @@ impl Stat {
         let mut ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
         let total = ticks.next()?.ok()? + ticks.next()?.ok()?;
         Some(Self {
-            is_background: head.split_once('(')?.1 == BACKGROUND_THREAD,
+            work: match head.split_once('(')?.1 {
+                BACKGROUND_THREAD => Work::Queries,
+                JOB_THREAD => Work::Jobs,
+                _ => Work::Foreground,
+            },
             // 100 ticks a second on every Linux that Rust runs on (USER_HZ is part of the kernel's interface).
             time: Duration::from_millis(total * 10),
         })
@@ -88,5 +110,13 @@ mod tests {
         let earlier = read(&[(1, "a) b", 10), (2, "background", 10), (3, "ends", 500)]);
         let later = read(&[(1, "a) b", 30), (2, "background", 900), (4, "new", 4)]);
         assert_eq!(later.foreground_since(&earlier), Duration::from_millis(250));
+    }
+
+    #[test]
+    fn the_time_of_jobs_is_apart_from_that_of_queries_and_senders() {
+        let earlier = read(&[(1, "main", 10), (2, "background", 10), (3, "jobs", 10)]);
+        let later = read(&[(1, "main", 20), (2, "background", 900), (3, "jobs", 50)]);
+        let times = [later.foreground_since(&earlier), later.jobs_since(&earlier)];
+        assert_eq!(times, [100, 400].map(Duration::from_millis));
     }
 }

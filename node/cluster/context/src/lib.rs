@@ -77,6 +77,8 @@ pub struct NodeContext {
     pub scheduling_delay: Arc<SchedulingDelay>,
     /// See [`process::cpu::background_runtime`]; `None` in tests.
     pub background_runtime: Option<tokio::runtime::Handle>,
+    /// See [`process::cpu::job_runtime`]; `None` in tests.
+    pub job_runtime: Option<tokio::runtime::Handle>,
     classification: TenantRules,
 }
 
@@ -138,6 +140,7 @@ impl NodeContext {
             cpu: CpuPool::new(cores()),
             scheduling_delay: Arc::default(),
             background_runtime: None,
+            job_runtime: None,
             budgets,
             settings: Arc::new(settings),
         }

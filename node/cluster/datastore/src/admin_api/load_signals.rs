@@ -42,6 +42,7 @@ struct Rates {
     shed_spans: u64,
     cpu_millis: u64,
     foreground_cpu_millis: u64,
+    job_cpu_millis: u64,
 }
 
 fn rates(from: &Sample, to: &Sample) -> Rates {
@@ -66,6 +67,7 @@ fn rates(from: &Sample, to: &Sample) -> Rates {
         shed_spans: (shed * spans_per_request).saturating_mul(1_000).div_ceil(millis),
         cpu_millis: cpu_millis(cpu),
         foreground_cpu_millis: cpu_millis(to.cpu.foreground_since(&from.cpu).min(cpu)),
+        job_cpu_millis: cpu_millis(to.cpu.jobs_since(&from.cpu).min(cpu)),
     }
 }
 
@@ -100,8 +102,10 @@ impl Admin {
             rejected_spans_per_second: rates.shed_spans,
             cpu_millis: rates.cpu_millis,
             foreground_cpu_millis: rates.foreground_cpu_millis,
+            job_cpu_millis: rates.job_cpu_millis,
             memory_bytes: resident_bytes().unwrap_or(0),
             cache_bytes: cache_owners(&self.stored).iter().map(|(_, bytes)| bytes).sum(),
+            query_memory_bytes: self.reader.memory.held(),
             wal_percent: usage.used.saturating_mul(100) / quota,
             query_queue: u64::try_from(metrics.queries_waiting_for_node.get()).unwrap_or(0),
         }
