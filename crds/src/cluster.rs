@@ -19,6 +19,7 @@ pub mod policy;
 pub mod protocols;
 pub mod redaction;
 pub mod rollouts;
+pub mod scanners;
 pub mod security;
 pub mod span_metrics;
 pub mod status;
@@ -120,10 +121,17 @@ pub enum DeletionPolicy {
         priority = 1
     ),
     printcolumn(name = "Storage", type_ = "string", json_path = ".spec.storage.type", priority = 1),
+    printcolumn(
+        name = "Scanners",
+        type_ = "integer",
+        json_path = ".status.scanners.readyReplicas",
+        description = "Ready scanners",
+        priority = 1
+    ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(extend("x-kubernetes-validations" = rules([cluster_rules(), crate::omissions::of_cluster()].concat())))]
+#[schemars(extend("x-kubernetes-validations" = rules([cluster_rules(), scanners::spec_rules(), crate::omissions::of_cluster()].concat())))]
 pub struct TracingClusterSpec {
     /// Version of the nodes. At least 0.6.0. Default: the operator's own version. Change: rolling restart, one node at a
     /// time; at most one minor version up, and down only until the new version's formats are finalised.
@@ -179,6 +187,11 @@ pub struct TracingClusterSpec {
     /// Whether and how the number of nodes follows the load.
     #[serde(default)]
     pub autoscaling: Autoscaling,
+
+    /// A pool of pods without volumes that scan blocks for large queries, and whose number follows that work. Default:
+    /// none, and the nodes scan all blocks. Change: live; a standalone node restarts once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scanners: Option<Box<scanners::Scanners>>,
 
     /// The bucket. Required.
     pub storage: Storage,

@@ -54,6 +54,11 @@ spec:
       name: Storage
       priority: 1
       type: string
+    - description: Ready scanners
+      jsonPath: .status.scanners.readyReplicas
+      name: Scanners
+      priority: 1
+      type: integer
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -3224,6 +3229,257 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                 type: object
+              scanners:
+                description: "A pool of pods without volumes that scan blocks for large queries, and whose number follows that work. Default: none, and the nodes scan all blocks. Change: live; a standalone node restarts once."
+                properties:
+                  credentials:
+                    description: "Credentials for the bucket, which need only the right to read. Default: storage.credentials."
+                    properties:
+                      azureClientId:
+                        description: "Client id of the managed identity. Required with Azure and mode WorkloadIdentity, allowed with NodeIdentity. Change: rolling restart."
+                        maxLength: 36
+                        pattern: ^[0-9a-fA-F-]{36}$
+                        type: string
+                      gcpServiceAccount:
+                        description: "Google service account that the ServiceAccount impersonates; with GCS and mode WorkloadIdentity. Default: the ServiceAccount itself is granted access. Change: rolling restart."
+                        maxLength: 320
+                        pattern: ^[^@]+@[^@]+$
+                        type: string
+                      mode:
+                        default: Static
+                        description: "Source of the credentials. Default: Static. Change: rolling restart."
+                        enum:
+                        - Static
+                        - WorkloadIdentity
+                        - PodIdentity
+                        - NodeIdentity
+                        type: string
+                      roleArn:
+                        description: "IAM role that the ServiceAccount assumes. Required with S3 and mode WorkloadIdentity, and only then. Change: rolling restart."
+                        maxLength: 2048
+                        pattern: ^arn:[^:]+:iam::[0-9]+:role/.+$
+                        type: string
+                      secretKeys:
+                        description: >-
+                          The names of the keys in that Secret, if they are not the usual ones; with mode
+                          Static and only then.
+                        properties:
+                          accessKeyId:
+                            description: "The access key id of S3. Default: access_key_id. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                          accountKey:
+                            description: "The account key of Azure. Default: account_key. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                          secretAccessKey:
+                            description: "The secret access key of S3. Default: access_key_secret. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                          serviceAccountKey:
+                            description: "The service account key of GCS. Default: key.json. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                          sessionToken:
+                            description: "The session token of S3. Default: session_token, if the Secret has that key. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                        type: object
+                      secretRef:
+                        description: "Secret with the keys, with mode Static and only then. S3: access_key_id, access_key_secret and session_token where there is one. GCS: key.json. Azure: account_key. Change: rolling restart; other keys in the same Secret are reloaded live with S3."
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                    type: object
+                  maxReplicas:
+                    default: 4
+                    description: "Maximum number of scanners. The default scan budget of a query counts on this many, so with mode External write the autoscaler's maximum. Default: 4. Change: live."
+                    format: int32
+                    maximum: 500.0
+                    minimum: 1.0
+                    type: integer
+                  minReplicas:
+                    default: 0
+                    description: "Number of scanners that run without load; only with mode Operator. Default: 0. Change: live."
+                    format: int32
+                    maximum: 500.0
+                    minimum: 0.0
+                    type: integer
+                  mode:
+                    default: Operator
+                    description: "The source of the number of scanners. With External, an HPA or KEDA scales the Deployment NAME-scanners. Default: Operator. Change: live."
+                    enum:
+                    - Operator
+                    - External
+                    type: string
+                  nodeSelector:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: "Labels that a machine needs to run a scanner; spec.nodeSelector does not apply. Default: none. Change: scanners restart."
+                    maxProperties: 32
+                    type: object
+                  podTemplate:
+                    description: >-
+                      Overlay for the scanners' pod template, whose container is called scanner;
+                      spec.podTemplate does not apply.
+                    properties:
+                      metadata:
+                        description: Labels and annotations of the pods.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: "Annotations in addition to the operator's. Default: none. Change: rolling restart."
+                            maxProperties: 32
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: "Labels in addition to the operator's. Default: none. Change: rolling restart."
+                            maxProperties: 32
+                            type: object
+                        type: object
+                      spec:
+                        description: "Part of a Kubernetes PodSpec; lists of named items are merged by name. With a wrong type or a new unknown key, the last good template stays in effect. Default: nothing. Change: rolling restart."
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                    type: object
+                  priorityClassName:
+                    description: "PriorityClass of the scanners. Default: that of Kubernetes. Change: scanners restart."
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  resources:
+                    description: CPU and memory of one scanner.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: "Resource limits. Default: by size, memory only (demo 1Gi, else as requested). Change: rolling restart."
+                        maxProperties: 8
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: "Resource requests. Default: by size (demo 250m and 512Mi, small 1 and 2Gi, medium 2 and 4Gi, large 4 and 8Gi). Change: rolling restart."
+                        maxProperties: 8
+                        type: object
+                    type: object
+                  scaleDown:
+                    description: How scanners are removed; only with mode Operator.
+                    properties:
+                      stabilization:
+                        default: 5m
+                        description: "How long queries must have needed fewer scanners before any is removed. Default: 5m. Change: live."
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        type: string
+                    type: object
+                  serviceAccount:
+                    description: "The account the scanners run as. Default: one of their own if they have credentials of their own, else the nodes'."
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 1024
+                          type: string
+                        description: "Annotations in addition to those for the mode of the credentials. Default: none. Change: live."
+                        maxProperties: 32
+                        type: object
+                      create:
+                        default: true
+                        description: "Whether the operator creates the ServiceAccount. Default: true. Change: live."
+                        type: boolean
+                      name:
+                        description: "Its name. Default: NAME-scanners. Change: scanners restart."
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .name
+                      message: name the account that the scanners shall use, or let the operator create one
+                      reason: FieldValueRequired
+                      rule: "(has(self.create) ? self.create : true) || has(self.name)"
+                  tlsSecretRef:
+                    description: "Secret with the scanners' tls.crt, tls.key and ca.crt; with tls.mode Secret, and only then. Change: scanners restart; the Secret's content is reloaded live."
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  tolerations:
+                    description: "Taints that scanners tolerate, such as those of spot machines; spec.tolerations does not apply. Default: none. Change: scanners restart."
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: >-
+                            Effect indicates the taint effect to match. Empty means match all taint
+                            effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          maxLength: 1024
+                          type: string
+                        key:
+                          description: >-
+                            Key is the taint key that the toleration applies to. Empty means match all
+                            taint keys. If the key is empty, operator must be Exists; this combination means to
+                            match all values and all keys.
+                          maxLength: 1024
+                          type: string
+                        operator:
+                          description: >-
+                            Operator represents a key's relationship to the value. Valid operators are
+                            Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
+                            that a pod can tolerate all taints of a particular category.
+                          maxLength: 1024
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                            default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                            and negative values will be treated as 0 (evict immediately) by the system.
+                          format: int64
+                          type: integer
+                        value:
+                          description: >-
+                            Value is the taint value the toleration matches to. If the operator is Exists,
+                            the value should be empty, otherwise just a regular string.
+                          maxLength: 1024
+                          type: string
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .maxReplicas
+                  message: must be at least minReplicas
+                  reason: FieldValueInvalid
+                  rule: "(has(self.maxReplicas) ? self.maxReplicas : 4) >= (has(self.minReplicas) ? self.minReplicas : 0)"
               serviceAccount:
                 description: The account the nodes run as.
                 properties:
@@ -3694,29 +3950,29 @@ spec:
                     credentials.mode Static needs credentials.secretRef.name, a Secret in this
                     namespace
                   reason: FieldValueRequired
-                  rule: "!has(self.credentials) || (has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') != 'Static' || has(self.credentials.secretRef)"
+                  rule: "!(has(self.credentials)) || (has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') != 'Static' || has(self.credentials.secretRef)"
                 - fieldPath: .credentials.secretRef
                   message: a Secret goes with credentials.mode Static, and only with it
                   reason: FieldValueForbidden
-                  rule: "!has(self.credentials) || !has(self.credentials.secretRef) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'Static')"
+                  rule: "!(has(self.credentials) && has(self.credentials.secretRef)) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'Static')"
                 - fieldPath: .credentials.secretKeys
                   message: the keys of a Secret go with credentials.mode Static, and only with it
                   reason: FieldValueForbidden
-                  rule: "!has(self.credentials) || !has(self.credentials.secretKeys) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'Static')"
+                  rule: "!(has(self.credentials) && has(self.credentials.secretKeys)) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'Static')"
                 - fieldPath: .credentials.roleArn
                   message: goes with type S3 and credentials.mode WorkloadIdentity, and only with them
                   reason: FieldValueForbidden
-                  rule: "!has(self.credentials) || !has(self.credentials.roleArn) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'WorkloadIdentity' && self.type == 'S3')"
+                  rule: "!(has(self.credentials) && has(self.credentials.roleArn)) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'WorkloadIdentity' && self.type == 'S3')"
                 - fieldPath: .credentials.azureClientId
                   message: >-
                     goes with type Azure and credentials.mode WorkloadIdentity or NodeIdentity, and
                     only with them
                   reason: FieldValueForbidden
-                  rule: "!has(self.credentials) || !has(self.credentials.azureClientId) || (((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'WorkloadIdentity' || (has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'NodeIdentity') && self.type == 'Azure')"
+                  rule: "!(has(self.credentials) && has(self.credentials.azureClientId)) || (((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'WorkloadIdentity' || (has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'NodeIdentity') && self.type == 'Azure')"
                 - fieldPath: .credentials.gcpServiceAccount
                   message: goes with type GCS and credentials.mode WorkloadIdentity, and only with them
                   reason: FieldValueForbidden
-                  rule: "!has(self.credentials) || !has(self.credentials.gcpServiceAccount) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'WorkloadIdentity' && self.type == 'GCS')"
+                  rule: "!(has(self.credentials) && has(self.credentials.gcpServiceAccount)) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'WorkloadIdentity' && self.type == 'GCS')"
                 - fieldPath: .credentials.roleArn
                   message: with S3, credentials.mode WorkloadIdentity needs credentials.roleArn
                   reason: FieldValueRequired
@@ -4040,6 +4296,62 @@ spec:
               message: name the account that the nodes shall use, or let the operator create one
               reason: FieldValueRequired
               rule: "!has(self.serviceAccount) || !has(self.serviceAccount.create) || self.serviceAccount.create || (has(self.serviceAccount.name) && self.serviceAccount.name != '')"
+            - fieldPath: .scanners
+              message: "scanners read blocks from a bucket: they do not go with storage.type Filesystem"
+              reason: FieldValueForbidden
+              rule: "!has(self.scanners) || self.storage.type != 'Filesystem'"
+            - fieldPath: .scanners
+              message: "nodes and scanners connect only over TLS: set tls.mode to SelfSigned, CertManager or Secret"
+              reason: FieldValueForbidden
+              rule: "!has(self.scanners) || (has(self.tls) && has(self.tls.mode) ? self.tls.mode : 'SelfSigned') != 'Disabled'"
+            - fieldPath: .scanners.tlsSecretRef
+              message: goes with tls.mode Secret, and only with it
+              reason: FieldValueRequired
+              rule: "!has(self.scanners) || has(self.scanners.tlsSecretRef) == ((has(self.tls) && has(self.tls.mode) ? self.tls.mode : 'SelfSigned') == 'Secret')"
+            - fieldPath: .scanners.tlsSecretRef
+              message: "must not be the nodes' Secret, whose key may write and administer: issue a certificate for the scanners"
+              reason: FieldValueForbidden
+              rule: "!(has(self.scanners) && has(self.scanners.tlsSecretRef)) || self.scanners.tlsSecretRef.name != (has(self.tls) && has(self.tls.secretRef) && has(self.tls.secretRef.name) ? self.tls.secretRef.name : '')"
+            - fieldPath: .scanners.credentials.secretRef
+              message: >-
+                credentials.mode Static needs credentials.secretRef.name, a Secret in this
+                namespace
+              reason: FieldValueRequired
+              rule: "!(has(self.scanners) && has(self.scanners.credentials)) || (has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') != 'Static' || has(self.scanners.credentials.secretRef)"
+            - fieldPath: .scanners.credentials.secretRef
+              message: a Secret goes with credentials.mode Static, and only with it
+              reason: FieldValueForbidden
+              rule: "!(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.secretRef)) || ((has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') == 'Static')"
+            - fieldPath: .scanners.credentials.secretKeys
+              message: the keys of a Secret go with credentials.mode Static, and only with it
+              reason: FieldValueForbidden
+              rule: "!(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.secretKeys)) || ((has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') == 'Static')"
+            - fieldPath: .scanners.credentials.roleArn
+              message: goes with type S3 and credentials.mode WorkloadIdentity, and only with them
+              reason: FieldValueForbidden
+              rule: "!(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.roleArn)) || ((has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') == 'WorkloadIdentity' && self.storage.type == 'S3')"
+            - fieldPath: .scanners.credentials.azureClientId
+              message: >-
+                goes with type Azure and credentials.mode WorkloadIdentity or NodeIdentity, and
+                only with them
+              reason: FieldValueForbidden
+              rule: "!(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.azureClientId)) || (((has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') == 'WorkloadIdentity' || (has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') == 'NodeIdentity') && self.storage.type == 'Azure')"
+            - fieldPath: .scanners.credentials.gcpServiceAccount
+              message: goes with type GCS and credentials.mode WorkloadIdentity, and only with them
+              reason: FieldValueForbidden
+              rule: "!(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.gcpServiceAccount)) || ((has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') == 'WorkloadIdentity' && self.storage.type == 'GCS')"
+            - fieldPath: .scanners.credentials.roleArn
+              message: with S3, credentials.mode WorkloadIdentity needs credentials.roleArn
+              reason: FieldValueRequired
+              rule: "(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') != 'WorkloadIdentity' || self.storage.type != 'S3' || has(self.scanners.credentials.roleArn)"
+            - fieldPath: .scanners.credentials.azureClientId
+              message: with Azure, credentials.mode WorkloadIdentity needs credentials.azureClientId
+              reason: FieldValueRequired
+              rule: "(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') != 'WorkloadIdentity' || self.storage.type != 'Azure' || has(self.scanners.credentials.azureClientId)"
+            - fieldPath: .scanners.credentials.mode
+              message: "PodIdentity is EKS's: it goes with type S3 only"
+              reason: FieldValueInvalid
+              rule: "(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') != 'PodIdentity' || self.storage.type == 'S3'"
             - fieldPath: .limits.redact
               message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
               reason: FieldValueForbidden
@@ -4109,10 +4421,10 @@ spec:
                 has(self.nodeSelector), has(self.observability), has(self.paused), has(self.persistence),
                 has(self.podTemplate), has(self.priorityClassName), has(self.query), has(self.raft),
                 has(self.receivers), has(self.replicas), has(self.replicationFactor),
-                has(self.resources), has(self.retention), has(self.rollouts), has(self.serviceAccount),
-                has(self.size), has(self.spanMetrics), has(self.storage), has(self.tls),
-                has(self.tolerations), has(self.topology), has(self.upgrade), has(self.version)].filter(isSet,
-                isSet))
+                has(self.resources), has(self.retention), has(self.rollouts), has(self.scanners),
+                has(self.serviceAccount), has(self.size), has(self.spanMetrics), has(self.storage),
+                has(self.tls), has(self.tolerations), has(self.topology), has(self.upgrade),
+                has(self.version)].filter(isSet, isSet))
           status:
             default:
               observedGeneration: -1
@@ -4192,7 +4504,7 @@ spec:
                       Recommendations inside the longer of the two stabilisation windows, newest
                       last, thinned out.
                     items:
-                      description: The recommended node count in one period.
+                      description: The recommended number of pods in one period.
                       properties:
                         at:
                           description: Start of the period.
@@ -4271,7 +4583,7 @@ spec:
                   description: A certificate and its expiry.
                   properties:
                     name:
-                      description: "Its purpose: ca and peer between nodes, client-ca and client for clients."
+                      description: "Its purpose: ca and peer between nodes, scanner for the scanners, client-ca and client for clients."
                       maxLength: 1024
                       type: string
                     notAfter:
@@ -4914,6 +5226,53 @@ spec:
                 maxItems: 200
                 type: array
                 x-kubernetes-list-type: atomic
+              scanners:
+                description: The pool of scanners, with spec.scanners.
+                properties:
+                  desiredReplicas:
+                    description: "Scanners that the operator wants or, in mode External, that the autoscaler wants. Default: 0."
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  readyReplicas:
+                    description: "Scanners that serve. Default: 0."
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  reason:
+                    description: Reason for the desired count.
+                    maxLength: 1024
+                    type: string
+                  recommendations:
+                    description: >-
+                      Scanners that queries have needed within scaleDown.stabilization, newest last,
+                      thinned out.
+                    items:
+                      description: The recommended number of pods in one period.
+                      properties:
+                        at:
+                          description: Start of the period.
+                          format: date-time
+                          type: string
+                        high:
+                          description: "Highest recommendation in the period. Default: 0."
+                          format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
+                          type: integer
+                        low:
+                          description: "Lowest recommendation in the period. Default: 0."
+                          format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
+                          type: integer
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
               selector:
                 description: Label selector of the pods, for the scale subresource.
                 maxLength: 1024

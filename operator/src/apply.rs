@@ -33,12 +33,14 @@ use std::sync::atomic::Ordering;
 use crate::apply::ca::CaError;
 use crate::apply::datasources::Provisioned;
 use crate::context::Context;
+use crate::names;
 use crate::objects::Objects;
 use crate::observe::certificates::CertificateState;
 use crate::ownership::NameConflict;
 use crate::plan::Plan;
 use crate::plan::access::AccessState;
 use crate::plan::certificates::CertificateRenewal;
+use crate::refusal::{is_permanent, message};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
@@ -120,6 +122,17 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
         let secrets = ca::maintain(client, cluster, secrets, plan.certificates, observed.now).await?;
         applied.certificates = secrets.state(cluster, observed.now);
         applied.has_certificate = secrets.trust().is_some();
+        if let Some(ca) = &secrets.ca {
+            let (found, action) = (observed.scanners.certificate.leaf.as_ref(), plan.certificates.scanner);
+            match ca::maintain_for_scanners(client, cluster, ca, found, action, observed.now).await {
+                // The nodes run without scanners, so a quota on Secrets must not hold back their objects.
+                Err(CaError::Api(error)) if is_permanent(&error) => {
+                    let name = names::scanner_tls(&cluster.name);
+                    applied.failed.push(format!("v1/Secret {name}: {}", message(&error)));
+                }
+                written => written?,
+            }
+        }
     }
     if let Some(step) = plan.client_certificates {
         client_ca::step(client, cluster, &observed.client_tls_secrets, step, observed.now).await?;
@@ -150,6 +163,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
     applied.objects = Some(&plan.objects);
     let by_api = grafana_api::sync(client, cluster, &plan.objects.grafanas).await;
     applied.grafana = datasources::provisioned(plan, &outcome, &by_api);
-    (applied.failed, applied.taken) = (outcome.failed, outcome.taken);
+    applied.failed.extend(outcome.failed);
+    applied.taken = outcome.taken;
     Ok(applied)
 }

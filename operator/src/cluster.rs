@@ -13,6 +13,7 @@ pub(crate) mod ports;
 pub mod privacy;
 pub(crate) mod ratchet;
 pub mod retention_rules;
+pub mod scanners;
 pub mod secrets;
 pub(crate) mod sizes;
 pub mod span_metrics;
@@ -32,6 +33,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use settings::{AccessSettings, LimitSettings, NodeSettings};
 
 use crate::cluster::adoption::StoredTenants;
+use crate::cluster::scanners::{ScannerKeys, ScannerPool};
 use crate::cluster::span_metrics::{SecretFiles, SpanMetricsPlan};
 use crate::cluster::tenants::{Candidate, Tenants};
 use crate::names;
@@ -81,6 +83,7 @@ pub struct Lookups {
     pub credentials_hash: Option<String>,
     /// Whether the Secret with the backup's keys has a session token.
     pub has_backup_session_token: bool,
+    pub scanner_keys: ScannerKeys,
     /// A problem with the Secret: the condition's reason and the remedy. It does not keep objects from being applied.
     pub credentials_problem: Option<(&'static str, String)>,
     /// Credentials of remote-write receivers, by their key in the operator's Secret.
@@ -216,6 +219,8 @@ pub struct Cluster {
     pub prefix: String,
     /// The nodes' settings, including tenants.
     pub settings: NodeSettings,
+    /// `None` without `spec.scanners`.
+    pub scanners: Option<Box<ScannerPool>>,
     pub tenants: Tenants,
     /// Whether the spec has several tenants, and the nodes have been restarted for that.
     pub serves_tenants: bool,

@@ -11,6 +11,7 @@ use tokio::sync::RwLock;
 
 use crate::cluster::Environment;
 use crate::objects::DiscoveredKinds;
+use crate::scan_demand::DemandProbes;
 
 /// Counters for /metrics and the tests.
 #[derive(Debug, Default)]
@@ -29,6 +30,7 @@ pub struct Context {
     pub served: RwLock<DiscoveredKinds>,
     pub nodes: reqwest::Client,
     pub counters: Counters,
+    pub demand_probes: DemandProbes,
     /// The watch cache of each watched namespace.
     pub stores: std::sync::RwLock<Vec<Store<TracingCluster>>>,
 }

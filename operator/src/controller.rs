@@ -29,9 +29,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use kube::api::{Api, Patch};
 use kube::runtime::controller::Action;
+use kube::runtime::reflector::ObjectRef;
 use self_tracing::Span;
 use serde_json::json;
 
+use crate::admin::http::HttpAdmin;
 use crate::api::patch_params;
 use crate::apply::action::{self, Outcome};
 use crate::apply::ca::CaError;
@@ -49,6 +51,7 @@ use crate::ownership::{self, NameConflict};
 use crate::parsed::Parsed;
 use crate::plan::{Plan, PlannedAction, plan};
 use crate::refusal;
+use crate::scan_demand::DemandProbe;
 use crate::status::status_writer::{record_outcome, write_refusal, write_status, write_tenant_statuses};
 use crate::status::tenant_status::{ClusterAbsence, ClusterState};
 use crate::status::{self, held_status, synced};
@@ -97,7 +100,8 @@ impl ReconcileError {
 const REQUEUE_CONFLICT: Duration = Duration::from_millis(200);
 /// How often nodes are polled until they have loaded pushed settings.
 const REQUEUE_SETTINGS: Duration = Duration::from_secs(5);
-/// Poll interval of the load in autoscaling mode Operator; the same as the HorizontalPodAutoscaler's.
+/// Poll interval of the load in autoscaling mode Operator; the same as the HorizontalPodAutoscaler's. Nodes hold the peak of
+/// their scan work for twice as long.
 const REQUEUE_LOAD: Duration = Duration::from_secs(15);
 /// Requeue delay for an invalid resource. Its own changes trigger a run; this covers the objects that it refers to.
 const REQUEUE_INVALID: Duration = Duration::from_secs(60);
@@ -142,6 +146,7 @@ async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>
     // The cache may lag behind our own recent writes.
     let stored = Api::<Parsed<TracingCluster>>::namespaced(client.clone(), &namespace);
     let Some(Parsed { resource, error }) = stored.get_opt(&name).await? else {
+        context.demand_probes.set(ObjectRef::from_obj(&*resource), None);
         orphans::release_all(&context, &name, &namespace, ClusterAbsence::NotFound).await?;
         return Ok(Action::await_change());
     };
@@ -150,6 +155,7 @@ async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>
         return Ok(Action::requeue(REQUEUE_INVALID));
     }
     if resource.metadata.deletion_timestamp.is_some() {
+        context.demand_probes.set(ObjectRef::from_obj(&resource), None);
         orphans::release_all(&context, &name, &namespace, ClusterAbsence::Deleted).await?;
         return Ok(deletion::step(client, &resource, &context.environment, &context.recorder).await?);
     }
@@ -250,6 +256,9 @@ async fn converge(
     .await?;
     let plan = plan(cluster, observed, &mut Token::random).map_err(ReconcileError::Invalid)?;
     let applied = step("apply", apply(context, &plan)).await?;
+    context
+        .demand_probes
+        .set(ObjectRef::from_obj(resource), demand_probe(context, &plan));
     let status = status::after_apply(resource, &plan, &applied);
     let for_tenants = ClusterState::new(cluster, observed, &status);
     if !step("status", write_status(context, api, resource, status)).await? {
@@ -261,6 +270,29 @@ async fn converge(
     }
     tenants.map_err(ReconcileError::Tenant)?;
     Ok(Action::requeue(requeue_after(&plan, &applied)))
+}
+
+/// The count of scanners in the plan; `None` unless the operator scales a running pool.
+fn planned_scanners(plan: &Plan<'_>) -> Option<u32> {
+    let deployment = plan.objects.scanners.as_ref()?.deployment.spec.as_ref()?;
+    deployment.replicas.map(i32::unsigned_abs)
+}
+
+/// The probe with which the nodes are polled until the next reconciliation; `None` unless the operator may add scanners.
+fn demand_probe(context: &Context, plan: &Plan<'_>) -> Option<DemandProbe> {
+    let (pool, observed) = (plan.cluster.scanners.as_ref()?, plan.observed);
+    let replicas = planned_scanners(plan).filter(|replicas| *replicas < pool.replicas_max())?;
+    let address = |(name, pod): (&String, _)| observe::nodes::client_address(plan.cluster.locator(), name, pod);
+    // A node that the reconciliation cannot read must not trigger one after another.
+    let answering = observed
+        .pods
+        .iter()
+        .filter(|(name, _)| observed.nodes.contains_key(*name));
+    Some(DemandProbe {
+        admin: HttpAdmin::new(context.nodes.clone(), observed.certificate_secrets.trust()),
+        nodes: answering.filter_map(address).collect(),
+        cores: pool.cores_of(replicas),
+    })
 }
 
 /// Runs a step in a span of its own. Its future is large, and therefore boxed.
@@ -305,7 +337,7 @@ fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
     if is_behind && !plan.cluster.spec.hibernated && plan.observed.has_nodes_to_poll() {
         delay = delay.min(REQUEUE_SETTINGS);
     }
-    if plan.cluster.spec.autoscaling.mode == AutoscalingMode::Operator {
+    if plan.cluster.spec.autoscaling.mode == AutoscalingMode::Operator || planned_scanners(plan).is_some() {
         delay = delay.min(REQUEUE_LOAD);
     }
     delay.max(REQUEUE_CONFLICT)

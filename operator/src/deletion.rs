@@ -14,7 +14,7 @@ use crds::TracingCluster;
 use crds::cluster::DeletionPolicy;
 use crds::cluster::storage::StorageType;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{
     ConfigMap, Namespace, ObjectReference, PersistentVolumeClaim, Pod, Secret, ServiceAccount,
@@ -198,6 +198,7 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
         kept_secrets::keep_all(client, &owner).await?;
         return Ok(Blocker::Nothing);
     }
+    delete_scanners(client, &owner).await?;
     let nodes = ListParams::default().labels(&names::nodes_selector(&resource.name_any()));
     let sets = Api::<StatefulSet>::namespaced(client.clone(), &namespace);
     let pods = Api::<Pod>::namespaced(client.clone(), &namespace);
@@ -228,6 +229,20 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
         return Ok(left_behind(resource, NAMESPACE_ENDS));
     }
     Ok(emptied)
+}
+
+/// The garbage collector would delete the scanners only after the purge, which may take hours. They never write to the bucket,
+/// so nothing waits for their pods.
+async fn delete_scanners(client: &Client, owner: &Owner) -> Result<(), Error> {
+    let (api, name) = (
+        Api::<Deployment>::namespaced(client.clone(), &owner.namespace),
+        names::scanners(&owner.name),
+    );
+    let found = tolerate(&[403, 404], api.get_metadata(&name).await)?;
+    if found.is_some_and(|found| owner.owns(&found.metadata)) {
+        tolerate(&[404], api.delete(&name, &DeleteParams::background()).await)?;
+    }
+    Ok(())
 }
 
 /// Deletes the copies of the write token and the CA. Like the originals they stay while the volumes do, so pods can still start.

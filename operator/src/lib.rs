@@ -18,6 +18,7 @@
 //! | [`parsed`] | our resources, read so that an unreadable one fails no list or watch |
 //! | [`ledger`] | access tokens and their rotation |
 //! | [`admin`] | the client of the nodes' admin API |
+//! | [`scan_demand`] | the poll that triggers a reconciliation when queries need more scanners |
 //! | `grafana_client` | the client of Grafana's API |
 //!
 //! [`deletion`] and [`orphans`] handle finalizers, `storage_move` the way from a volume into a bucket; [`preview`] says what an edit
@@ -52,6 +53,7 @@ pub mod plugin;
 pub mod preview;
 pub mod quantity;
 mod refusal;
+pub mod scan_demand;
 pub mod status;
 mod storage_move;
 #[cfg(test)]

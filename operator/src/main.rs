@@ -137,6 +137,7 @@ async fn main() -> anyhow::Result<()> {
         served: RwLock::default(),
         nodes: standalone::client(TIMEOUT)?,
         counters: Counters::default(),
+        demand_probes: Default::default(),
         stores: Default::default(),
     });
     let leads = Arc::new(AtomicBool::new(false));

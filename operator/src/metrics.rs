@@ -46,6 +46,7 @@ struct ClusterGauges {
     operation: Gauges,
     pods: Gauges,
     ready_pods: Gauges,
+    scanners: Gauges,
     shards: Gauges,
     certificate_expiry: Gauges,
     rollout_failing: Gauges,
@@ -66,6 +67,10 @@ impl ClusterGauges {
             operation: gauges("cluster_operation", "The running operation of a cluster, always 1"),
             pods: gauges("cluster_pods", "Existing pods"),
             ready_pods: gauges("cluster_ready_pods", "Pods that serve"),
+            scanners: gauges(
+                "cluster_scanners",
+                "Scanners that are desired, and those that are ready",
+            ),
             shards: gauges("cluster_shards", "Shards by health"),
             certificate_expiry: gauges(
                 "certificate_expiry_timestamp_seconds",
@@ -104,6 +109,10 @@ impl ClusterGauges {
         }
         set(&self.pods, &[], status.replicas.into());
         set(&self.ready_pods, &[], status.ready_replicas.into());
+        if let Some(pool) = &status.scanners {
+            set(&self.scanners, &[("state", "desired")], pool.desired_replicas.into());
+            set(&self.scanners, &[("state", "ready")], pool.ready_replicas.into());
+        }
         if let Some(ring) = &status.ring {
             for (state, shards) in [
                 ("healthy", ring.healthy),

@@ -15,6 +15,7 @@ use kube::{Client, ResourceExt as _};
 use crate::cluster::{Cluster, Environment, Lookups};
 use crate::names;
 use crate::objects::kinds::{all, is_optional, kind_of, resource_type};
+use crate::objects::scanners::{Release, ScannerInputs};
 use crate::objects::{DiscoveredKinds, ObjectInputs, build};
 use crate::observe::prefix_conflict::rank;
 use crate::ownership::{CLAIM, NameConflict, Owner};
@@ -33,6 +34,10 @@ fn initial_objects(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeS
     let given = ObjectInputs {
         pods: cluster.spread(cluster.replicas),
         served: served.clone(),
+        scanners: cluster.scanners.as_ref().map(|_| ScannerInputs {
+            replicas: None,
+            release: Release::of(cluster),
+        }),
         ..ObjectInputs::default()
     };
     let key = |kind: &str, name: String| (kind.to_owned(), cluster.namespace.clone(), name);
@@ -54,6 +59,9 @@ fn initial_objects(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeS
             TlsMode::CertManager => initial_objects.extend([key("v1/Secret", names::peer_tls(&cluster.name))]),
             _ => {}
         }
+    }
+    if cluster.scanners.is_some() && cluster.spec.tls.mode != TlsMode::Secret {
+        initial_objects.insert(key("v1/Secret", names::scanner_tls(&cluster.name)));
     }
     match cluster.spec.client_tls.mode {
         ClientTlsMode::SelfSigned if cluster.spec.client_tls.ca_secret_ref.is_none() => initial_objects.extend([

@@ -55,6 +55,8 @@ pub const TOKEN: &str = "tracing.vivace.dev/token";
 
 /// Annotations that the operator writes.
 pub const POD_HASH: &str = "tracing.vivace.dev/pod-hash";
+/// On a pod: the hash of the settings that it reads only when it starts.
+pub const SETTINGS: &str = "tracing.vivace.dev/settings";
 pub const PODS: &str = "tracing.vivace.dev/pods";
 pub const APPLIED: &str = "tracing.vivace.dev/applied";
 /// On an object for Grafana's sidecar: the names, uids and default that the spec has chosen.
@@ -106,6 +108,8 @@ pub const APP: &str = "tracing";
 pub(crate) const OPERATOR: &str = "vivace-operator";
 /// Component of the nodes.
 pub const STORAGE: &str = "storage";
+/// Component of the scanners, and the name of their container.
+pub const SCANNER: &str = "scanner";
 /// Component of the Job that empties the bucket.
 pub const PURGE: &str = "purge";
 /// Component of the Job that copies the blocks from a volume into a bucket.
@@ -117,9 +121,18 @@ pub const CONTAINER: &str = "node";
 /// The only group of a cluster without zones.
 pub const POOL: &str = "node";
 
-/// Labels that select the pods of a cluster.
+/// Labels that select the pods of a cluster's nodes.
 pub fn selector(cluster: &str) -> BTreeMap<String, String> {
-    [(NAME, APP), (INSTANCE, cluster), (COMPONENT, STORAGE)]
+    component_selector(cluster, STORAGE)
+}
+
+/// Labels that select the pods of a cluster's scanners.
+pub fn scanner_selector(cluster: &str) -> BTreeMap<String, String> {
+    component_selector(cluster, SCANNER)
+}
+
+fn component_selector(cluster: &str, component: &str) -> BTreeMap<String, String> {
+    [(NAME, APP), (INSTANCE, cluster), (COMPONENT, component)]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into()
 }
@@ -175,6 +188,11 @@ pub fn list_selector(cluster: &str) -> String {
 /// Label selector for a list of the StatefulSets, pods or volume claims of a cluster's nodes.
 pub fn nodes_selector(cluster: &str) -> String {
     format!("{},{COMPONENT}={STORAGE}", list_selector(cluster))
+}
+
+/// Label selector for a list of the pods of a cluster's scanners.
+pub fn scanners_selector(cluster: &str) -> String {
+    format!("{},{COMPONENT}={SCANNER}", list_selector(cluster))
 }
 
 /// Longest StatefulSet name: with a dash and a ten-character revision it must fit into a label value of 63 characters.
@@ -311,6 +329,21 @@ pub fn ca(cluster: &str) -> String {
 /// Secret with the nodes' certificate.
 pub fn peer_tls(cluster: &str) -> String {
     format!("{cluster}-peer-tls")
+}
+
+/// The scanners' Deployment, ConfigMap, ServiceAccount, NetworkPolicy and PodMonitor.
+pub fn scanners(cluster: &str) -> String {
+    format!("{cluster}-scanners")
+}
+
+/// Secret with the scanners' certificate.
+pub fn scanner_tls(cluster: &str) -> String {
+    format!("{cluster}-scanner-tls")
+}
+
+/// The DNS name in the scanners' certificate. The nodes' wildcard does not cover it, and no two clusters share it.
+pub fn scanner_identity(cluster: &str, namespace: &str) -> String {
+    format!("{}.{namespace}.svc", scanners(cluster))
 }
 
 /// Secret with the operator's CA for clients.

@@ -8,6 +8,7 @@
 //! nodes' state.
 
 pub(crate) mod account;
+mod bucket_access;
 mod changes;
 pub mod client_tls;
 mod config_map;
@@ -22,10 +23,12 @@ mod monitoring;
 mod overlay;
 mod placement;
 mod pod;
+mod pod_parts;
 mod policy;
 pub mod prometheus;
 pub mod purge;
 mod route;
+pub mod scanners;
 mod service;
 pub mod sidecar;
 mod span_metrics;
@@ -54,6 +57,7 @@ use crate::objects::delivery::Delivery;
 use crate::objects::endpoint::StorePods;
 use crate::objects::grafana::inventory::{Grafanas, Inventory};
 use crate::objects::prometheus::{Prometheuses, Selection};
+use crate::objects::scanners::{ScannerInputs, ScannerObjects};
 use crate::objects::sidecar::Sidecars;
 use crate::objects::token::SecretData;
 use crate::objects::trust::Trust;
@@ -146,6 +150,8 @@ pub struct ObjectInputs {
     pub client_ca: Option<ClientCa>,
     /// Public keys of the ServiceAccount token issuer, if a grant admits ServiceAccounts.
     pub service_account_keys: Option<String>,
+    /// `None` unless the pool of scanners runs.
+    pub scanners: Option<ScannerInputs>,
 }
 
 /// The desired objects.
@@ -161,6 +167,7 @@ pub struct Objects {
     pub disruption_budget: Option<PodDisruptionBudget>,
     pub network_policy: Option<NetworkPolicy>,
     pub stateful_sets: Vec<StatefulSet>,
+    pub scanners: Option<Box<ScannerObjects>>,
     pub ingress: Option<Ingress>,
     /// Objects of optional third-party kinds.
     pub foreign: Vec<DynamicObject>,
@@ -194,6 +201,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
     let prometheus = given.prometheuses.select(cluster, &given.trust, &mut optional);
     policy::certificate(cluster, &mut optional);
     client_tls::certificate(cluster, &mut optional);
+    let scanners = scanners::build(cluster, given, &mut optional);
     let mut ignored = Ignored::default();
     let mut pod_hashes = BTreeMap::new();
     let mut stateful_sets = Vec::new();
@@ -215,6 +223,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
         disruption_budget: disruption_budget(cluster, given, &Evictions::OneAtATime),
         network_policy: policy::network_policy(cluster, given),
         stateful_sets,
+        scanners,
         ingress: route::ingress(cluster),
         foreign: optional.objects,
         pod_hashes,

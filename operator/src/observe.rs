@@ -3,7 +3,7 @@
 //! [`observe`] reads the inputs of validation: referenced objects ([`lookup`]), certificates ([`certificates`],
 //! [`client_tls`]), the token ledger ([`tokens`]), StatefulSets with their pods and volumes (`workload`), and the nodes'
 //! status ([`nodes`]). [`complete`] adds the state that only a validated cluster can name: token Secrets, named
-//! [`secrets`], egress destinations ([`store_pods`]), machines ([`placement`], [`room`]) and [`rollouts`].
+//! [`secrets`], egress destinations ([`store_pods`]), machines ([`placement`], [`room`]), [`scanners`] and [`rollouts`].
 //! All of it ends up in [`Observed`].
 //!
 //! **Always holds:** a failed read fails the run and is never treated as absence. Nodes are the exception: a node that
@@ -20,6 +20,7 @@ pub mod placement;
 pub mod prefix_conflict;
 pub mod rollouts;
 pub mod room;
+pub mod scanners;
 pub mod secrets;
 pub mod service_accounts;
 pub mod state;
@@ -43,6 +44,7 @@ use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::context::Context;
 use crate::ledger::grants;
+use crate::objects::kinds::DEPLOYMENT;
 use crate::observe::nodes::Nodes;
 use crate::observe::service_accounts::are_keys_needed;
 use crate::observe::state::{Observed, SavedState, must_defer_client_tls};
@@ -76,6 +78,10 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
         saved: SavedState::of(&resource.status.clone().unwrap_or_default()),
         is_spec_new: resource.metadata.generation
             > resource.status.as_ref().and_then(|status| status.observed_generation),
+        feature_level: resource
+            .status
+            .as_ref()
+            .and_then(|status| u32::try_from(status.format_version?).ok()),
         sets: workload.sets,
         pods: workload.pods,
         claims: workload.claims,
@@ -173,6 +179,13 @@ pub async fn complete(
     observed.external_state.missing_secrets = Box::pin(secrets::missing(client, cluster)).await?;
     observed.external_state.placement = Box::pin(placement::read(client, cluster, observed)).await?;
     observed.external_state.room = Box::pin(room::find(client, cluster, observed)).await?;
+    *observed.scanners = Box::pin(scanners::read(client, cluster)).await?;
+    if observed.scanners.deployment.is_some() {
+        observed
+            .external_state
+            .places
+            .insert((DEPLOYMENT, cluster.namespace.clone()));
+    }
     observed.rollouts = rollouts::read(context, resource, cluster, observed).await;
     Ok(())
 }

@@ -40,6 +40,7 @@ pub mod growth;
 pub mod jwt;
 pub mod moves;
 pub mod resize;
+pub mod scanners;
 pub mod spread;
 pub mod storage_class;
 
@@ -69,7 +70,7 @@ use crate::names;
 use crate::objects::{Objects, build};
 use crate::observe::state::{Observed, SavedState};
 use crate::plan::access::AccessPlan;
-use crate::plan::certificates::{CertificateRenewal, CertificateStep};
+use crate::plan::certificates::{CertificateRenewal, CertificateStep, LeafAction};
 use crate::plan::client_certificates::ClientCertificateStep;
 use crate::plan::object_inputs::object_inputs;
 use crate::token::Token;
@@ -115,7 +116,13 @@ pub fn plan<'a>(
         cluster,
         observed,
         is_idle: cluster.is_paused() || observed.lookups.old_nodes.is_some() || observed.saved.groups.is_empty(),
-        certificates: certificates::renewal(cluster, &observed.certificate_secrets, observed.now),
+        certificates: CertificateRenewal {
+            scanner: match inputs.scanners {
+                Some(_) => certificates::scanner_renewal(cluster, observed),
+                None => LeafAction::Keep,
+            },
+            ..certificates::renewal(cluster, &observed.certificate_secrets, observed.now)
+        },
         client_certificates: client_certificates::renewal(cluster, observed),
         access,
         decision,
@@ -296,6 +303,7 @@ fn next_decision(view: &ClusterView<'_>) -> Decision {
     if cluster.is_paused() {
         let unchanged = SavedState {
             autoscaling: saved.autoscaling,
+            scanners: saved.scanners,
             ..observed.saved.clone()
         };
         let message = "paused: nothing is changed until spec.paused or the annotation is removed";

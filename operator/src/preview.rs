@@ -6,6 +6,7 @@
 
 mod access;
 mod data;
+mod scanners;
 
 use crds::TracingCluster;
 use crds::cluster::placement::VolumePolicy;
@@ -34,6 +35,9 @@ pub struct Preview {
     pub added_nodes: u32,
     pub restarted_pods: Vec<String>,
     pub removed_pods: Vec<String>,
+    /// A sentence for each change of the pool of scanners.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scanners: Vec<String>,
     /// The claims that are deleted, and created anew.
     pub replaced_claims: Vec<String>,
     pub deleted_claims: Vec<String>,
@@ -96,6 +100,7 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
     let (Ok(before), Some(former_hashes)) = (before, former_hashes) else {
         return Ok(Preview {
             added_nodes: after.replicas,
+            scanners: scanners::changes(None, &after, false),
             ..Preview::default()
         });
     };
@@ -105,8 +110,10 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
         (pod.hash, pod.is_ready) = (own.map(|(_, hash)| hash.clone()), true);
     }
     let restart = requested_restart(&ClusterView::new(&after, &observed, &former_hashes));
+    let is_restart_requested = restart.is_some();
     observed.saved.restarted_at = restart.or(observed.saved.restarted_at);
     let mut preview = of_pods(&before, &after, &observed)?;
+    preview.scanners = scanners::changes(Some(&before), &after, is_restart_requested);
     preview.ended_access = access::ended((&before, &current.tenants), (&after, &edited.tenants));
     preview.deleted_data = data::due(&before, &after);
     let tenants = after.tenants.verdicts.iter().flat_map(|verdict| &verdict.ineffective);

@@ -107,7 +107,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         endpoints: Some(endpoints(cluster, observed.client_ca().as_ref())),
         access: Some(access::update(plan, &view, applied)),
         members: members(&view, decision, &before.members),
-        certificates: certificates(applied, &observed.client_tls),
+        certificates: certificates(&view, applied),
         datasources: match applied.objects() {
             Some(_) => datasources(applied),
             None => before.datasources.clone(),

@@ -9,11 +9,13 @@ mod buckets;
 mod incidents;
 mod ineffective;
 mod protocols;
+mod scanners;
 mod settings_of;
 
 use std::path::Path;
 
 use crds::cluster::exposure::ZonePreference;
+use crds::cluster::placement::{ClusterSize, Resources};
 use crds::cluster::security::AuthMode;
 use crds::cluster::storage::StorageType;
 use crds::{TracingCluster, TracingClusterSpec};
@@ -51,7 +53,7 @@ pub fn validate(
     check_prefix_conflict(lookups, &mut problems);
     check_retained_volumes(resource, lookups, &mut problems);
     let counts = node_counts(resource, &mut problems);
-    let compute = compute(spec, &mut problems);
+    let compute = compute("spec.resources", &spec.resources, spec.size, &mut problems);
     let volume = sizes::volume(spec);
     let volume_bytes = checked("spec.persistence.size", volume.bytes(), &mut problems);
     let version = version(spec, lookups, environment, &mut problems);
@@ -115,6 +117,7 @@ pub fn validate(
             .map_or(volume_bytes, |bytes| bytes.min(volume_bytes)),
         prefix,
         settings: NodeSettings::default(),
+        scanners: None,
         tenants,
         serves_tenants: access::serves_tenants(resource),
         client_tokens: access::client_tokens(spec, lookups),
@@ -145,6 +148,7 @@ pub fn validate(
     let folder = folder.filter(|_| spec.storage.r#type != StorageType::Filesystem);
     cluster.settings.storage.move_from = folder.map(|folder| Path::new(DATA).join(folder));
     hold_back_client_tls(&mut cluster, lookups);
+    cluster.scanners = scanners::pool(&cluster, lookups)?;
     if !cluster.runs_0_7 {
         privacy::without_rules_of_0_7(&mut cluster.settings.limits);
         incidents::without_topics_of_0_7(&mut cluster.settings.incidents);
@@ -261,41 +265,39 @@ fn groups(resource: &TracingCluster, lookups: &Lookups) -> Vec<Group> {
     groups
 }
 
-/// CPU and memory of one node.
+/// CPU and memory of one node or scanner.
 struct Compute {
     resources: ResourceRequirements,
     cpu_millis: u64,
     memory_bytes: u64,
 }
 
-/// Defaults and checks `spec.resources`.
-fn compute(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) -> Compute {
-    const MEMORY_LIMIT: &str = "spec.resources.limits.memory";
-    let resources = sizes::resources(&spec.resources, &sizes::of(spec.size));
+/// Defaults and checks the resources at the path `section`.
+fn compute(section: &str, written: &Resources, size: ClusterSize, problems: &mut Vec<Problem>) -> Compute {
+    const MEMORY_LIMIT: &str = "limits.memory";
+    let resources = sizes::resources(written, &sizes::of(size));
+    let problem = |field: &str, message: &str| Problem::new(format!("{section}.{field}"), message);
     let mut number = |field: &str, quantity: Option<&Quantity>, parse: fn(&Quantity) -> Option<u64>| {
         let Some(quantity) = quantity else { return 0 };
         parse(quantity).unwrap_or_else(|| {
             let message = format!("{:?} is not a quantity: write 500m, 2 or 4Gi", quantity.0);
-            problems.push(Problem::new(field, message));
+            problems.push(problem(field, &message));
             0
         })
     };
     let request = |key: &str| resources.requests.as_ref()?.get(key);
     let limit = |key: &str| resources.limits.as_ref()?.get(key);
-    let cpu_millis = number("spec.resources.requests.cpu", request("cpu"), millis);
-    let memory_request = number("spec.resources.requests.memory", request("memory"), units);
+    let cpu_millis = number("requests.cpu", request("cpu"), millis);
+    let memory_request = number("requests.memory", request("memory"), units);
     let memory_bytes = number(MEMORY_LIMIT, limit("memory"), units);
     if limit("cpu").and_then(millis).is_some_and(|limit| limit < cpu_millis) {
-        problems.push(Problem::new(
-            "spec.resources.limits.cpu",
-            "must not be below requests.cpu",
-        ));
+        problems.push(problem("limits.cpu", "must not be below requests.cpu"));
     }
     if memory_request > memory_bytes {
-        problems.push(Problem::new(MEMORY_LIMIT, "must not be below requests.memory"));
+        problems.push(problem(MEMORY_LIMIT, "must not be below requests.memory"));
     }
     if memory_bytes < MEMORY_BYTES_MIN {
-        problems.push(Problem::new(MEMORY_LIMIT, "a node needs at least 256Mi"));
+        problems.push(problem(MEMORY_LIMIT, "a node or scanner needs at least 256Mi"));
     }
     Compute {
         resources,

@@ -104,6 +104,7 @@ pub async fn run(
     };
     let stop = stop.shared();
     let tenants_loop = run_tenants(context.clone(), namespace, reader.clone(), stop.clone());
+    let scan_demand = context.demand_probes.clone().triggers(reader.clone());
     let clusters_loop = Controller::for_stream(changed, reader)
         .with_config(Config::default().concurrency(8).debounce(Duration::from_millis(500)))
         .owns(scoped::<StatefulSet>(&client, namespace), ours())
@@ -112,6 +113,7 @@ pub async fn run(
         .watches(scoped::<Pod>(&client, namespace), ours(), of_pod)
         .watches_stream(tenants, of_tenant)
         .watches_stream(secrets, of_secret)
+        .reconcile_on(scan_demand)
         .graceful_shutdown_on(stop)
         .run(reconcile, on_error, context)
         .for_each(|result| async move {

@@ -100,6 +100,10 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
+# The pool of scanners.
+- apiGroups: [apps]
+  resources: [deployments]
+  verbs: [get, list, create, patch, delete]
 {{- if .Values.rbac.rollouts }}
 - apiGroups: [apps]
   resources: [replicasets]

@@ -106,6 +106,8 @@ part! {
         usage: Option<Usage>,
         /// State of the autoscaler.
         autoscaling: Option<AutoscalingStatus>,
+        /// The pool of scanners, with spec.scanners.
+        scanners: Option<ScannersStatus>,
         /// The running disruptive operation; only one runs at a time.
         operation: Option<Operation>,
         /// When the operator last made progress, while it has work left; upgrade.progressDeadline counts from here.
@@ -343,6 +345,21 @@ part! {
 }
 
 part! {
+    /// The pool of scanners.
+    pub struct ScannersStatus {
+        /// Scanners that the operator wants or, in mode External, that the autoscaler wants.
+        desired_replicas: i32,
+        /// Scanners that serve.
+        ready_replicas: i32,
+        /// Reason for the desired count.
+        reason: Option<String>,
+        /// Scanners that queries have needed within scaleDown.stabilization, newest last, thinned out.
+        #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
+        recommendations: Vec<Recommendation>,
+    }
+}
+
+part! {
     /// One signal.
     pub struct SignalStatus {
         /// The measured quantity.
@@ -355,7 +372,7 @@ part! {
 }
 
 part! {
-    /// The recommended node count in one period.
+    /// The recommended number of pods in one period.
     pub struct Recommendation {
         /// Start of the period.
         at: Option<Time>,
@@ -484,7 +501,7 @@ part! {
 part! {
     /// A certificate and its expiry.
     pub struct CertificateStatus {
-        /// Its purpose: ca and peer between nodes, client-ca and client for clients.
+        /// Its purpose: ca and peer between nodes, scanner for the scanners, client-ca and client for clients.
         name: String,
         /// Its expiry.
         not_after: Option<Time>,

@@ -8,7 +8,7 @@ use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rule::{FORBIDDEN, INVALID, REQUIRED, immutable, rule, rules, value};
+use crate::rule::{FORBIDDEN, INVALID, REQUIRED, immutable, present, rule, rules, value};
 use crate::section::section;
 
 /// The folder of a node's volume that is the store with type Filesystem.
@@ -240,32 +240,23 @@ pub(super) fn option_rules() -> [Rule; 3] {
     })
 }
 
-fn storage_rules() -> Vec<Rule> {
-    let mode = value("self", "credentials.mode", "'Static'");
+/// The rules of the [`Credentials`] at `path` below the rules' object. `kind` is CEL for the type of the store.
+pub(super) fn credential_rules(path: &str, kind: &str) -> Vec<Rule> {
+    let mode = value("self", &format!("{path}.mode"), "'Static'");
+    let has = |field: &str| present("self", &format!("{path}.{field}"));
     let only_with = |field: &str, condition: String, message: &str| {
-        rule(
-            FORBIDDEN,
-            &format!(".credentials.{field}"),
-            message,
-            format!("!has(self.credentials) || !has(self.credentials.{field}) || ({condition})"),
-        )
+        let expression = format!("!({}) || ({condition})", has(field));
+        rule(FORBIDDEN, &format!(".{path}.{field}"), message, expression)
     };
-    let [s3, gcs, azure] = option_rules();
     vec![
-        s3,
-        gcs,
-        azure,
         rule(
             REQUIRED,
-            ".credentials",
-            "set the nodes' credentials: credentials: {secretRef: {name: ...}}, or a mode; Filesystem needs none",
-            "has(self.credentials) == (self.type != 'Filesystem')",
-        ),
-        rule(
-            REQUIRED,
-            ".credentials.secretRef",
+            &format!(".{path}.secretRef"),
             "credentials.mode Static needs credentials.secretRef.name, a Secret in this namespace",
-            format!("!has(self.credentials) || {mode} != 'Static' || has(self.credentials.secretRef)"),
+            format!(
+                "!({}) || {mode} != 'Static' || has(self.{path}.secretRef)",
+                present("self", path)
+            ),
         ),
         only_with(
             "secretRef",
@@ -279,44 +270,56 @@ fn storage_rules() -> Vec<Rule> {
         ),
         only_with(
             "roleArn",
-            format!("{mode} == 'WorkloadIdentity' && self.type == 'S3'"),
+            format!("{mode} == 'WorkloadIdentity' && {kind} == 'S3'"),
             "goes with type S3 and credentials.mode WorkloadIdentity, and only with them",
         ),
         only_with(
             "azureClientId",
-            format!("({mode} == 'WorkloadIdentity' || {mode} == 'NodeIdentity') && self.type == 'Azure'"),
+            format!("({mode} == 'WorkloadIdentity' || {mode} == 'NodeIdentity') && {kind} == 'Azure'"),
             "goes with type Azure and credentials.mode WorkloadIdentity or NodeIdentity, and only with them",
         ),
         only_with(
             "gcpServiceAccount",
-            format!("{mode} == 'WorkloadIdentity' && self.type == 'GCS'"),
+            format!("{mode} == 'WorkloadIdentity' && {kind} == 'GCS'"),
             "goes with type GCS and credentials.mode WorkloadIdentity, and only with them",
         ),
         rule(
             REQUIRED,
-            ".credentials.roleArn",
+            &format!(".{path}.roleArn"),
             "with S3, credentials.mode WorkloadIdentity needs credentials.roleArn",
-            format!("{mode} != 'WorkloadIdentity' || self.type != 'S3' || has(self.credentials.roleArn)"),
+            format!("{mode} != 'WorkloadIdentity' || {kind} != 'S3' || has(self.{path}.roleArn)"),
         ),
         rule(
             REQUIRED,
-            ".credentials.azureClientId",
+            &format!(".{path}.azureClientId"),
             "with Azure, credentials.mode WorkloadIdentity needs credentials.azureClientId",
-            format!("{mode} != 'WorkloadIdentity' || self.type != 'Azure' || has(self.credentials.azureClientId)"),
+            format!("{mode} != 'WorkloadIdentity' || {kind} != 'Azure' || has(self.{path}.azureClientId)"),
         ),
         rule(
             INVALID,
-            ".credentials.mode",
+            &format!(".{path}.mode"),
             "PodIdentity is EKS's: it goes with type S3 only",
-            format!("{mode} != 'PodIdentity' || self.type == 'S3'"),
-        ),
-        rule(
-            INVALID,
-            ".restoreFrom",
-            "names the prefix of another cluster in the same bucket: it cannot be this cluster's own, nor go with type Filesystem",
-            "!has(self.restoreFrom) || (self.type != 'Filesystem' && (!has(self.prefix) || self.restoreFrom != self.prefix))",
+            format!("{mode} != 'PodIdentity' || {kind} == 'S3'"),
         ),
     ]
+}
+
+fn storage_rules() -> Vec<Rule> {
+    let mut rules = Vec::from(option_rules());
+    rules.push(rule(
+        REQUIRED,
+        ".credentials",
+        "set the nodes' credentials: credentials: {secretRef: {name: ...}}, or a mode; Filesystem needs none",
+        "has(self.credentials) == (self.type != 'Filesystem')",
+    ));
+    rules.extend(credential_rules("credentials", "self.type"));
+    rules.push(rule(
+        INVALID,
+        ".restoreFrom",
+        "names the prefix of another cluster in the same bucket: it cannot be this cluster's own, nor go with type Filesystem",
+        "!has(self.restoreFrom) || (self.type != 'Filesystem' && (!has(self.prefix) || self.restoreFrom != self.prefix))",
+    ));
+    rules
 }
 
 /// The rules that fix the data's location. They stand at the resource's root, because its status says where the data is.

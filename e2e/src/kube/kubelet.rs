@@ -390,7 +390,7 @@ impl SyncLoop {
             "startTime": running.since,
             "conditions": [condition("PodScheduled", true), condition("Initialized", true), condition("ContainersReady", is_ready), condition("Ready", is_ready)],
             "containerStatuses": [{
-                "name": "node", "image": pod["spec"]["containers"][0]["image"], "imageID": "", "ready": is_ready,
+                "name": pod["spec"]["containers"][0]["name"], "image": pod["spec"]["containers"][0]["image"], "imageID": "", "ready": is_ready,
                 "restartCount": running.restarts, "started": true, "state": state,
                 "lastState": running.last_state,
             }],

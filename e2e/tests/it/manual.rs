@@ -17,6 +17,7 @@ const INTERNAL: &[&str] = &[
     "applied",
     "blocks-at",
     "retried-at",
+    "settings",
     "used-as",
     "volume-scope",
     "cleanup",

@@ -251,6 +251,19 @@ async fn a_multi_node_cluster_follows_its_spec_and_load() {
     harness.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane"]
+async fn a_query_storm_scales_the_scanners_from_zero_and_back() {
+    let mut harness = Harness::start("operator::scanners").await;
+    harness.control.install().await.unwrap();
+    harness.start_operator().await;
+    let proxies = proxies(&harness).await;
+    let folder = harness.scratch.path().to_owned();
+    let logs = || logs_in(&folder);
+    Box::pin(scenario_context(&harness, &proxies, &logs).run_query_storm()).await;
+    harness.close().await;
+}
+
 /// The other tests check an idle cluster briefly; this test leaves it idle for five minutes.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Kubernetes' control plane"]
@@ -281,7 +294,9 @@ fn log_tails(folder: &Path, lines_max: usize) -> String {
         let name = path.display().to_string();
         if path.is_dir() && (name.ends_with("kubelet") || name.ends_with("logs")) {
             text.push_str(&log_tails(&path, lines_max));
-        } else if path.is_file() && (name.contains("main-node") || name.contains("operator-")) {
+        } else if path.is_file()
+            && (name.contains("main-node") || name.contains("main-scanners") || name.contains("operator-"))
+        {
             let content = std::fs::read_to_string(&path).unwrap_or_default();
             let lines: Vec<&str> = content.lines().collect();
             text.push_str(&format!(

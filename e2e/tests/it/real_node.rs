@@ -129,6 +129,17 @@ async fn nodes_follow_an_overload_without_a_zone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and Kubernetes"]
+async fn scanners_follow_a_query_storm_from_zero_and_back() {
+    let scratch = Scratch::new("real_node-scanners").unwrap();
+    let kubernetes = start(&scratch, &['a']).await;
+    let logs = || logs(&kubernetes) + &kubernetes.logs("default", "main-scanners");
+    let s3 = start_s3().await;
+    Box::pin(context_with_s3(&kubernetes, &s3, &logs).run_query_storm()).await;
+    kubernetes.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, Kubernetes and MinIO"]
 async fn a_manifest_becomes_pods_that_keep_every_span() {
     let scratch = Scratch::new("real_node-manifest").unwrap();

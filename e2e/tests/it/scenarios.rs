@@ -10,6 +10,7 @@ mod lifecycle;
 mod load;
 pub(crate) mod machines;
 pub(crate) mod reverts;
+mod scanners;
 mod upgrade;
 pub(crate) mod zones;
 

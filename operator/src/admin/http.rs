@@ -1,10 +1,14 @@
-//! HTTP client of a clustered node's admin API, which has one endpoint for the status and one for commands.
+//! HTTP client of a clustered node's admin API, which has endpoints for the status, the scan work and commands.
 
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 
+use serde::de::DeserializeOwned;
+
 use super::tls_identity::TlsIdentity;
-use super::{AdminError, COMMAND_PATH, Command, NodeAddress, NodeStatus, STATUS_PATH, TIMEOUT};
+use super::{
+    AdminError, COMMAND_PATH, Command, NodeAddress, NodeStatus, SCANNERS_PATH, STATUS_PATH, ScannersView, TIMEOUT,
+};
 use crate::names;
 
 /// Size limit of a response body. The ring's leader lists every tenant that has spans: up to 100,000, of up to 150
@@ -27,12 +31,21 @@ impl HttpAdmin {
     }
 
     #[cfg(test)]
-    fn at(self, port: u16) -> Self {
+    pub(crate) fn at(self, port: u16) -> Self {
         Self { port, ..self }
     }
 
     pub async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
-        let (http, url) = self.endpoint(node, &format!("{STATUS_PATH}?brief"))?;
+        self.get(node, &format!("{STATUS_PATH}?brief")).await
+    }
+
+    /// The part of the status about scanners, which is cheap enough to poll every few seconds.
+    pub async fn scanners(&self, node: &NodeAddress) -> Result<ScannersView, AdminError> {
+        self.get(node, SCANNERS_PATH).await
+    }
+
+    async fn get<T: DeserializeOwned>(&self, node: &NodeAddress, path: &str) -> Result<T, AdminError> {
+        let (http, url) = self.endpoint(node, path)?;
         let response = http.get(url).send().await;
         let response = response
             .and_then(reqwest::Response::error_for_status)

@@ -1,4 +1,4 @@
-//! Creates, renews and rotates the cluster's self-signed CA and the nodes' certificate, each in a Secret.
+//! Creates, renews and rotates the cluster's self-signed CA and the certificates of nodes and scanners, each in a Secret.
 //!
 //! The plan decides when ([`crate::plan::certificates`], `plan::rotate`). **Always holds:** a key never leaves its
 //! Secret; the trust bundle (`ca.crt` beside the nodes' certificate) keeps the previous CA until every node presents a
@@ -19,7 +19,7 @@ use rcgen::{
 use crate::admin::trust_hash;
 use crate::cluster::Cluster;
 use crate::names;
-use crate::objects::{dns_names, kept_metadata, opaque_secret};
+use crate::objects::{add_common_metadata, dns_names, kept_metadata, opaque_secret, scanners};
 use crate::observe::certificates::{
     CertificateSecrets, NOT_AFTER, NOT_BEFORE, RENEWED_FOR, SIGNED_BY, bundle, text, time,
 };
@@ -60,6 +60,23 @@ pub async fn maintain(
     Ok(CertificateSecrets { ca, leaf })
 }
 
+/// Issues or updates the scanners' certificate as planned. `found` is its Secret as it was read.
+pub async fn maintain_for_scanners(
+    client: &Client,
+    cluster: &Cluster,
+    ca: &Secret,
+    found: Option<&Secret>,
+    action: LeafAction,
+    now: Timestamp,
+) -> Result<(), CaError> {
+    let api = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
+    match (action, found) {
+        (LeafAction::Renew, _) => put(&api, found, new_scanner_leaf(cluster, ca, now)?).await.map(drop),
+        (LeafAction::UpdateTrust, Some(leaf)) => write_trust_bundle(&api, leaf.clone(), ca).await.map(drop),
+        _ => Ok(()),
+    }
+}
+
 /// Performs one step of a CA rotation.
 pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now: Timestamp) -> Result<(), CaError> {
     let api = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
@@ -91,7 +108,7 @@ pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now
     Ok(())
 }
 
-/// Writes the trust bundle into the nodes' certificate Secret.
+/// Writes the trust bundle into a certificate's Secret.
 pub(super) async fn write_trust_bundle(api: &Api<Secret>, mut leaf: Secret, ca: &Secret) -> Result<Secret, CaError> {
     let bundle = ByteString(bundle(ca).into_bytes());
     leaf.data.get_or_insert_default().insert("ca.crt".to_owned(), bundle);
@@ -242,6 +259,22 @@ fn new_leaf(cluster: &Cluster, ca: &Secret, now: Timestamp) -> Result<Secret, Ca
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
         now,
     )
+}
+
+/// The certificate is for clients only and has a name of its own, so it can neither pose as a node nor call the admin port.
+fn new_scanner_leaf(cluster: &Cluster, ca: &Secret, now: Timestamp) -> Result<Secret, CaError> {
+    let name = names::scanner_tls(&cluster.name);
+    let hosts = vec![names::scanner_identity(&cluster.name, &cluster.namespace)];
+    let usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    let mut leaf = sign(cluster, peer_ca(cluster).signer(ca)?, name.clone(), hosts, usages, now)?;
+    // No client has a copy of it, so it is not kept: it ends with the resource, or is pruned with the pool's other objects.
+    let mut annotations = std::mem::take(leaf.annotations_mut());
+    annotations.retain(|key, _| key.starts_with(crds::GROUP));
+    annotations.insert(names::APPLIED.to_owned(), "issued".to_owned());
+    leaf.metadata = scanners::metadata(cluster, &name);
+    leaf.metadata.annotations = Some(annotations);
+    add_common_metadata(&mut leaf.metadata, cluster);
+    Ok(leaf)
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::api::patch_params;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::grafana::IMMUTABLE;
-use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type, type_meta};
+use crate::objects::kinds::{DEPLOYMENT, INGRESS, all, is_optional, kind_of, resource_type, type_meta};
 use crate::objects::{DiscoveredKinds, Objects, add_common_metadata};
 use crate::observe::state::ExternalState;
 use crate::ownership::{CLAIM, NameConflict, Owner, advice};
@@ -106,7 +106,9 @@ pub(super) async fn apply(
     }
     let is_spared = |kind: &str, name: &str| {
         let mut spared = cluster.hold.iter().flat_map(|hold| &hold.spared);
+        let mut issued = objects.scanners.iter().flat_map(|pool| &pool.issued_secret);
         spared.any(|spared| spared.0 == kind && spared.1 == name)
+            || (kind == "v1/Secret" && issued.any(|issued| issued == name))
     };
     // One refused object must not keep a revocation or a repair from the others. Only the pods wait for it.
     let mut refusal = None;
@@ -302,6 +304,10 @@ async fn apply_one(
                 .metadata
                 .resource_version
                 .clone_from(&live.metadata.resource_version);
+        }
+        if kind_of(&object) == DEPLOYMENT && object.data["spec"]["replicas"].is_null() {
+            // An autoscaler owns the count. If we wrote it last, an apply without it would reset it to 1.
+            object.data["spec"]["replicas"] = live.data["spec"]["replicas"].clone();
         }
         let fixed = |object: &DynamicObject| object.annotations().get(IMMUTABLE).cloned();
         if fixed(&object) != fixed(live) && fixed(&object).is_some() {

@@ -38,7 +38,7 @@ pub(crate) fn choose(resource: &TracingCluster) -> Result<Choice, Problem> {
         template,
         fault: Some(Fault { message, is_refused }),
     };
-    let unknown = match unknown_keys(written) {
+    let unknown = match unknown_keys(SPEC, written) {
         Ok(unknown) => unknown,
         Err(problem) => {
             let message = problem.to_string();
@@ -53,7 +53,7 @@ pub(crate) fn choose(resource: &TracingCluster) -> Result<Choice, Problem> {
     }
     let message = format!("{}: not a field of a pod", unknown.join(", "));
     let lacks_them = |former: &PodTemplate| {
-        let in_effect = unknown_keys(former).unwrap_or_default();
+        let in_effect = unknown_keys(SPEC, former).unwrap_or_default();
         unknown.iter().any(|key| !in_effect.contains(key))
     };
     Ok(match former().filter(lacks_them) {
@@ -62,16 +62,34 @@ pub(crate) fn choose(resource: &TracingCluster) -> Result<Choice, Problem> {
     })
 }
 
-/// The template's part of a pod. Errors: the field that has the wrong type.
-pub(crate) fn parse(template: &PodTemplate) -> Result<PodSpec, Problem> {
+/// Checks a template that has no former one to fall back to. `field` is the path of its `spec`.
+pub(crate) fn check(field: &str, template: &PodTemplate) -> Result<(), Problem> {
+    match unknown_keys(field, template)?.first() {
+        Some(key) => Err(Problem::new(key, "not a field of a pod")),
+        None => Ok(()),
+    }
+}
+
+/// The template's part of a pod, which is empty if it cannot be read.
+pub(crate) fn pod(template: &PodTemplate) -> PodSpec {
+    parse(SPEC, template).unwrap_or_default()
+}
+
+/// Errors: the field that has the wrong type.
+fn parse(field: &str, template: &PodTemplate) -> Result<PodSpec, Problem> {
     serde_path_to_error::deserialize(json!(template.spec))
-        .map_err(|error| Problem::new(format!("{SPEC}.{}", error.path()), error.inner().to_string()))
+        .map_err(|error| Problem::new(format!("{field}.{}", error.path()), error.inner().to_string()))
 }
 
 /// The paths of the keys that parsing drops.
-fn unknown_keys(template: &PodTemplate) -> Result<Vec<String>, Problem> {
+fn unknown_keys(field: &str, template: &PodTemplate) -> Result<Vec<String>, Problem> {
     let mut unknown = Vec::new();
-    add_dropped(&json!(template.spec), &json!(parse(template)?), SPEC, &mut unknown);
+    add_dropped(
+        &json!(template.spec),
+        &json!(parse(field, template)?),
+        field,
+        &mut unknown,
+    );
     Ok(unknown)
 }
 

@@ -132,11 +132,25 @@ impl References {
         }
     }
 
+    fn add_scanners(&mut self, spec: &TracingClusterSpec) {
+        let Some(scanners) = &spec.scanners else { return };
+        if let Some(credentials) = &scanners.credentials
+            && let Some(secret) = &credentials.secret_ref
+        {
+            let keys = StoreKeys::new(credentials.secret_keys.as_ref()).needed(spec.storage.r#type);
+            self.add("scanners.credentials", &secret.name, &keys);
+        }
+        if let Some(secret) = &scanners.tls_secret_ref {
+            self.add("scanners.tlsSecretRef", &secret.name, &["tls.crt", "tls.key", "ca.crt"]);
+        }
+        self.add_pod("scanners.podTemplate", &pod_template::pod(&scanners.pod_template));
+    }
+
     /// Leaves out the Secrets that the pod marks as optional.
-    fn add_pod(&mut self, pod: &PodSpec) {
+    fn add_pod(&mut self, field: &'static str, pod: &PodSpec) {
         let mut add = |name: &str, optional: Option<bool>, keys: &[&str]| {
             if optional != Some(true) {
-                self.add("podTemplate", name, keys);
+                self.add(field, name, keys);
             }
         };
         for secret in pod.image_pull_secrets.iter().flatten() {
@@ -180,6 +194,7 @@ pub fn references(spec: &TracingClusterSpec) -> Vec<Reference> {
     for secret in &spec.image.pull_secrets {
         references.add("image.pullSecrets", &secret.name, &[]);
     }
-    references.add_pod(&pod_template::parse(&spec.pod_template).unwrap_or_default());
+    references.add_pod("podTemplate", &pod_template::pod(&spec.pod_template));
+    references.add_scanners(spec);
     references.0
 }

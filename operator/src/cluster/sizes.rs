@@ -108,8 +108,8 @@ impl NodeCounts {
         let scaling = &spec.autoscaling;
         let may_grow =
             scaling.mode == AutoscalingMode::Operator && scaling.max_replicas > 1 && spec.tls.mode != TlsMode::Disabled;
-        // Only a member of a ring can hand its shards to a successor.
-        let has_company = pods > 1 || may_grow || is_leaving_a_group(resource);
+        // Only a member of a ring can hand its shards to a successor. Scanners dial the peer port, which a standalone node lacks.
+        let has_company = pods > 1 || may_grow || spec.scanners.is_some() || is_leaving_a_group(resource);
         Self {
             replicas,
             replication_factor,

@@ -6,7 +6,7 @@
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Map, Value};
 use settings::links::LinkSettings;
-use settings::{NodeSettings, SpanMetricsSettings};
+use settings::{NodeSettings, ScannerSettings, SpanMetricsSettings};
 
 use super::grafana::{Target, ui_links};
 use super::{ObjectInputs, config_map_of, metadata};
@@ -27,6 +27,10 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, grafanas: &[Target]
     settings.cluster.rebuild_without_root = given.rebuild.is_some_and(|rebuild| rebuild.without_root);
     settings.cluster.rebuild_force = given.rebuild.is_some_and(|rebuild| rebuild.force);
     settings.cluster.rebuild_unattended = given.rebuild.is_some_and(|rebuild| rebuild.unattended);
+    // Nodes of 0.6 refuse this section, and queries would wait for the cores of a pool that does not run.
+    if let Some(pool) = cluster.scanners.as_ref().filter(|_| given.scanners.is_some()) {
+        settings.scanners = pool.for_nodes(cluster);
+    }
     let keys = given.service_account_keys.iter();
     let keys = keys.map(|keys| (SERVICE_ACCOUNT_KEYS, keys.clone()));
     let data = [(FILE, file(&settings))].into_iter().chain(keys);
@@ -61,6 +65,7 @@ pub(super) fn file(settings: &NodeSettings) -> String {
     // These sections are not serialized while they have their default values.
     defaults["links"] = serde_json::to_value(LinkSettings::default()).expect("settings are plain data");
     defaults["span_metrics"] = serde_json::to_value(SpanMetricsSettings::default()).expect("settings are plain data");
+    defaults["scanners"] = serde_json::to_value(ScannerSettings::default()).expect("settings are plain data");
     let different = difference(&defaults, &value(settings)).unwrap_or_else(|| Map::new().into());
     serde_saphyr::to_string(&different).expect("settings are plain data")
 }

@@ -99,16 +99,32 @@ const PANELS: &[(&str, &str, &str)] = &[
     ),
 ];
 
+/// The panels of a cluster with scanners; `$cluster` stands for the labels of this cluster among the operator's metrics.
+const SCANNER_PANELS: &[(&str, &str, &str)] = &[
+    (
+        "Cores that queries want from scanners",
+        "short",
+        "sum(vivace_scanner_cores_wanted{$of})",
+    ),
+    (
+        "Scanners, desired and ready",
+        "short",
+        "max by (state) (tracing_operator_cluster_scanners{$cluster})",
+    ),
+];
+
 /// The dashboard as Grafana imports it.
 pub(super) fn json(cluster: &Cluster) -> String {
     let of = cluster.promql_matchers();
     let panels: Vec<Value> = PANELS
         .iter()
+        .chain(cluster.scanners.iter().flat_map(|_| SCANNER_PANELS))
         .enumerate()
         .map(|(index, (title, unit, query))| {
             let query = query
                 .replace("$ingest", INGEST_ROUTES)
                 .replace("$queries", QUERY_ROUTES)
+                .replace("$cluster", &super::monitoring::status_matchers(cluster))
                 .replace("$status", STATUS_ROUTES);
             json!({
                 "id": index + 1,

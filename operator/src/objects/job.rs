@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{Affinity, EmptyDirVolumeSource, PodSpec, PodTemplateSpec, Volume};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use super::{ObjectInputs, client_tls, pod};
+use super::{ObjectInputs, client_tls, pod, pod_parts};
 use crate::cluster::Cluster;
 use crate::names;
 
@@ -89,5 +89,11 @@ fn overlaid_node_affinity(cluster: &Cluster) -> Option<Affinity> {
 /// Whether a volume holds certificates. The Job omits these: its pod accepts no connections, and their Secrets and
 /// ConfigMaps may be deleted before it starts.
 fn is_certificate(volume: &str) -> bool {
-    [pod::PEER_TLS, pod::ISSUER_CA, client_tls::VOLUME, client_tls::CLIENT_CA].contains(&volume)
+    [
+        pod_parts::PEER_TLS,
+        pod::ISSUER_CA,
+        client_tls::VOLUME,
+        client_tls::CLIENT_CA,
+    ]
+    .contains(&volume)
 }

@@ -9,6 +9,7 @@ use super::{DiscoveredKinds, Objects};
 use crate::cluster::Cluster;
 
 pub(crate) const INGRESS: &str = "networking.k8s.io/v1/Ingress";
+pub(crate) const DEPLOYMENT: &str = "apps/v1/Deployment";
 
 fn untyped<K: Serialize>(objects: impl IntoIterator<Item = K>) -> Result<Vec<DynamicObject>, serde_json::Error> {
     let convert = |object| serde_json::from_value(serde_json::to_value(object)?);
@@ -36,6 +37,7 @@ pub(crate) fn resource_type(kind: &str) -> ApiResource {
 
 /// The desired objects in the order of applying: Services and settings before the pods that need them.
 pub(crate) fn all(objects: &Objects) -> Result<Vec<DynamicObject>, serde_json::Error> {
+    let scanners = || objects.scanners.iter();
     let kinds = [
         untyped(&objects.service_account)?,
         untyped(&objects.config_maps)?,
@@ -45,13 +47,17 @@ pub(crate) fn all(objects: &Objects) -> Result<Vec<DynamicObject>, serde_json::E
         untyped(&objects.network_policy)?,
         untyped(&objects.ingress)?,
         untyped(&objects.stateful_sets)?,
+        untyped(scanners().flat_map(|pool| &pool.service_account))?,
+        untyped(scanners().map(|pool| &pool.config_map))?,
+        untyped(scanners().flat_map(|pool| &pool.network_policy))?,
+        untyped(scanners().map(|pool| &pool.deployment))?,
         objects.foreign.clone(),
     ];
     Ok(kinds.into_iter().flatten().collect())
 }
 
-/// Whether the nodes can run without the object: third-party kinds, Ingresses (subject to foreign webhooks), objects in
-/// Grafana's namespace.
+/// Whether the nodes can run without the object: third-party kinds, Ingresses (subject to foreign webhooks), the
+/// scanners' Deployment, objects in Grafana's namespace.
 pub(crate) fn is_optional(kind: &str, namespace: &str, cluster: &Cluster) -> bool {
-    DiscoveredKinds::ALL.contains(&kind) || kind == INGRESS || namespace != cluster.namespace
+    DiscoveredKinds::ALL.contains(&kind) || [INGRESS, DEPLOYMENT].contains(&kind) || namespace != cluster.namespace
 }

@@ -8,7 +8,7 @@ use crds::cluster::access::AccessMode;
 use crds::cluster::observability::When;
 use serde_json::{Value, json};
 
-use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, changes, client_tls, labelled, token};
+use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, changes, client_tls, labelled, scanners, token};
 use crate::cluster::Cluster;
 use crate::ledger::METRICS;
 use crate::names;
@@ -58,6 +58,18 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut Opti
             "podMetricsEndpoints": [endpoint],
         });
         let metadata = labelled(cluster, &cluster.name, &observability.pod_monitor.labels);
+        optional.add(DiscoveredKinds::POD_MONITOR, metadata, spec);
+    }
+    // Scanners have no Service, so they need a PodMonitor even where the nodes have a ServiceMonitor.
+    let is_scraped = observability.service_monitor.enabled != When::Never || pods != When::Never;
+    if given.scanners.is_some() && is_scraped && given.served.has(DiscoveredKinds::POD_MONITOR) {
+        let spec = json!({
+            "selector": {"matchLabels": names::scanner_selector(&cluster.name)},
+            "podMetricsEndpoints": [{"port": scanners::PORT, "path": "/metrics", "interval": interval}],
+        });
+        let mut labels = observability.service_monitor.labels.clone();
+        labels.extend(observability.pod_monitor.labels.clone());
+        let metadata = labelled(cluster, names::scanners(&cluster.name), &labels);
         optional.add(DiscoveredKinds::POD_MONITOR, metadata, spec);
     }
     if optional.wants(observability.prometheus_rule.enabled, DiscoveredKinds::PROMETHEUS_RULE) {
@@ -312,7 +324,7 @@ fn of_access(cluster: &Cluster) -> Vec<Alert> {
 }
 
 /// The labels of this cluster among the operator's metrics.
-fn status_matchers(cluster: &Cluster) -> String {
+pub(super) fn status_matchers(cluster: &Cluster) -> String {
     format!(
         "cluster_namespace=\"{}\",cluster_name=\"{}\"",
         cluster.namespace, cluster.name
@@ -326,7 +338,7 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
     let has_condition = |condition: &str| format!("max(tracing_operator_cluster_condition{{{of},{condition}}}) > 0");
     let renew_before = cluster.spec.tls.renew_before.duration().unwrap_or_default();
     let expiry_min = EXPIRY_MIN.min(renew_before / 2).as_secs();
-    vec![
+    let mut alerts = vec![
         Alert {
             name: "VivaceClusterStalled",
             severity: "critical",
@@ -369,5 +381,14 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
             summary: "A certificate of the nodes expires soon and was not renewed; after that, other nodes or clients cannot connect.",
             action: "status.certificates of the TracingCluster names it; spec.tls and spec.clientTls name its issuer.",
         },
-    ]
+    ];
+    alerts.extend(cluster.scanners.as_ref().map(|_| Alert {
+        name: "VivaceScannersDown",
+        severity: "warning",
+        held: "10m",
+        expression: has_condition("condition=\"ScannersReady\",reason=~\"NoScanner|NoCertificate|NotCreated\""),
+        summary: "No scanner can serve, so large queries are slow or fail.",
+        action: "Condition ScannersReady of the TracingCluster has the cause.",
+    }));
+    alerts
 }

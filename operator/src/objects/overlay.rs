@@ -1,14 +1,12 @@
-//! Merges the user's pod template overlay into the node pods.
+//! Merges the user's pod template overlay into the pods of nodes or scanners.
 //!
 //! Maps are merged, lists of named items are merged by name, and other lists are appended to. **Always holds:** the
-//! overlay cannot change the node container's command, ports and probes, the volumes "data", "config" and "tls", or our
+//! overlay cannot change our container's command, ports and probes, the volumes "data", "config" and "tls", or our
 //! labels. Attempts to do so are listed in [`Ignored`].
 
 use crds::cluster::placement::PodTemplate;
 use k8s_openapi::api::core::v1::{Container, PodTemplateSpec};
 use serde_json::{Map, Value};
-
-use crate::names;
 
 /// Paths of the overlay that were ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,8 +15,8 @@ pub struct Ignored(pub Vec<String>);
 /// Volumes that the overlay may not replace.
 const VOLUMES: [&str; 3] = ["data", "config", "tls"];
 
-/// Our template with the overlay merged in.
-pub(super) fn apply(ours: PodTemplateSpec, overlay: &PodTemplate) -> (PodTemplateSpec, Ignored) {
+/// Our template with the overlay merged in. `own` is the name of our container.
+pub(super) fn apply(ours: PodTemplateSpec, own: &str, overlay: &PodTemplate) -> (PodTemplateSpec, Ignored) {
     let mut ignored = Vec::new();
     let mut merged = ours.clone();
     if !overlay.spec.is_empty() {
@@ -32,23 +30,23 @@ pub(super) fn apply(ours: PodTemplateSpec, overlay: &PodTemplate) -> (PodTemplat
             // Only an unreadable template from `status.appliedSpec` gets here, and it was dropped when it was applied too.
             Err(_) => ignored.push("spec".to_owned()),
         }
-        restore_owned_fields(&ours, &mut merged, &mut ignored);
+        restore_owned_fields(&ours, own, &mut merged, &mut ignored);
     }
     let metadata = merged.metadata.get_or_insert_default();
-    let own = metadata.labels.get_or_insert_default();
+    let present = metadata.labels.get_or_insert_default();
     for (key, value) in &overlay.metadata.labels {
-        if own.get(key).is_some_and(|ours| ours != value) {
+        if present.get(key).is_some_and(|ours| ours != value) {
             ignored.push(format!("metadata.labels.{key}"));
         } else {
-            own.insert(key.clone(), value.clone());
+            present.insert(key.clone(), value.clone());
         }
     }
-    let own = metadata.annotations.get_or_insert_default();
+    let present = metadata.annotations.get_or_insert_default();
     for (key, value) in &overlay.metadata.annotations {
         if key.starts_with(crds::GROUP) {
             ignored.push(format!("metadata.annotations.{key}"));
         } else {
-            own.insert(key.clone(), value.clone());
+            present.insert(key.clone(), value.clone());
         }
     }
     (merged, Ignored(ignored))
@@ -71,18 +69,18 @@ fn without_reserved_volumes(overlay: &Map<String, Value>, ignored: &mut Vec<Stri
 }
 
 /// Restores the operator-owned fields that the overlay changed.
-fn restore_owned_fields(ours: &PodTemplateSpec, merged: &mut PodTemplateSpec, ignored: &mut Vec<String>) {
-    let node = |template: &PodTemplateSpec| {
+fn restore_owned_fields(ours: &PodTemplateSpec, own: &str, merged: &mut PodTemplateSpec, ignored: &mut Vec<String>) {
+    let find = |template: &PodTemplateSpec| {
         let mut containers = template.spec.iter().flat_map(|spec| &spec.containers);
-        containers.find(|container| container.name == names::CONTAINER).cloned()
+        containers.find(|container| container.name == own).cloned()
     };
-    let (Some(ours), Some(mut container)) = (node(ours), node(merged)) else {
+    let (Some(ours), Some(mut container)) = (find(ours), find(merged)) else {
         return;
     };
     macro_rules! keep {
         ($($field:ident),*) => {
             $(if container.$field != ours.$field {
-                ignored.push(format!("spec.containers[node].{}", stringify!($field)));
+                ignored.push(format!("spec.containers[{own}].{}", stringify!($field)));
                 container.$field.clone_from(&ours.$field);
             })*
         };
@@ -98,7 +96,7 @@ fn restore_owned_fields(ours: &PodTemplateSpec, merged: &mut PodTemplateSpec, ig
     );
     let spec = merged.spec.get_or_insert_default();
     for other in &mut spec.containers {
-        if other.name == names::CONTAINER {
+        if other.name == own {
             *other = Container::clone(&container);
         }
     }

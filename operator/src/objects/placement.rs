@@ -1,9 +1,9 @@
 //! The scheduling of node pods: zone, CPU architecture, and spreading over zones and machines.
 
-use crds::cluster::placement::HostAntiAffinity;
+use crds::cluster::placement::{HostAntiAffinity, PodTemplate};
 use k8s_openapi::api::core::v1::{
     Affinity, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, PodAntiAffinity,
-    PodTemplateSpec, TopologySpreadConstraint, WeightedPodAffinityTerm,
+    PodSpec, PodTemplateSpec, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
@@ -14,11 +14,10 @@ const ARCHITECTURE: &str = "kubernetes.io/arch";
 /// GKE Autopilot refuses pod anti-affinity below this CPU request.
 const ANTI_AFFINITY_CPU_MILLIS_MIN: u64 = 500;
 
-/// Keeps pods on machines that can run the image, and spreads small pods without anti-affinity. Either is left to the
-/// overlay if that has its own.
-pub(super) fn place(mut template: PodTemplateSpec, cluster: &Cluster) -> PodTemplateSpec {
-    let (spec, overlay) = (template.spec.get_or_insert_default(), &cluster.spec.pod_template.spec);
+/// Keeps a pod on machines that can run the image. The architecture is left to an overlay that names one.
+pub(super) fn require_platform(spec: &mut PodSpec, cluster: &Cluster, overlay: &PodTemplate) {
     let is_overlaid = overlay
+        .spec
         .get("affinity")
         .is_some_and(|own| own.to_string().contains(ARCHITECTURE));
     // A selector and not an affinity, whose terms would be alternatives to those of the overlay.
@@ -34,6 +33,13 @@ pub(super) fn place(mut template: PodTemplateSpec, cluster: &Cluster) -> PodTemp
     for (key, value) in selector {
         own.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
+}
+
+/// Keeps nodes on machines that can run the image, and spreads small ones without anti-affinity. Either is left to the
+/// overlay if that has its own.
+pub(super) fn place(mut template: PodTemplateSpec, cluster: &Cluster) -> PodTemplateSpec {
+    let (spec, overlay) = (template.spec.get_or_insert_default(), &cluster.spec.pod_template.spec);
+    require_platform(spec, cluster, &cluster.spec.pod_template);
     let is_preferred = cluster.spec.topology.host_anti_affinity == HostAntiAffinity::Preferred;
     if is_preferred && cluster.cpu_millis < ANTI_AFFINITY_CPU_MILLIS_MIN {
         let node_affinity = spec.affinity.take().and_then(|affinity| affinity.node_affinity);

@@ -1,40 +1,36 @@
 //! The pod template of a node: liveness and readiness probes, security context, volumes.
 //!
-//! **Always holds:** the pod meets the restricted Pod Security Standard, with a read-only root. Liveness checks only
-//! the process, never Raft, the ring or the bucket, or an outage of the bucket would restart every node. The node
-//! decides its readiness, and hands over on SIGTERM, after the Services have dropped its endpoint. User and group come
-//! from the image or the platform; the template sets only `fsGroup`, and not even that if the platform assigns one
-//! (OpenShift rejects any other). The hash covers exactly the parts that need a restart.
+//! **Always holds:** liveness checks only the process, never Raft, the ring or the bucket, or an outage of the bucket would
+//! restart every node. The node decides its readiness, and hands over on SIGTERM, after the Services have dropped its
+//! endpoint. The hash covers exactly the parts that need a restart. Not here: the parts that scanners have too
+//! ([`pod_parts`], [`bucket_access`]).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crds::cluster::access::AccessIssuer;
-use crds::cluster::placement::PullPolicy;
 use crds::cluster::security::TlsMode;
-use crds::cluster::storage::{ConfigMapKey, CredentialsMode, StorageType};
 use k8s_openapi::api::core::v1::{
-    Capabilities, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, HTTPGetAction,
-    KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, PodSecurityContext, PodSpec, PodTemplateSpec, Probe,
-    ProjectedVolumeSource, SeccompProfile, SecretProjection, SecretVolumeSource, SecurityContext,
-    ServiceAccountTokenProjection, SleepAction, Volume, VolumeMount, VolumeProjection,
+    ConfigMapProjection, Container, ContainerPort, EnvVar, KeyToPath, Lifecycle, LifecycleHandler, PodSpec,
+    PodTemplateSpec, Probe, ProjectedVolumeSource, SecretProjection, SleepAction, Volume, VolumeMount,
+    VolumeProjection,
 };
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
 
+use super::bucket_access::{self, BucketAccess};
 use super::overlay::{self, Ignored};
+use super::pod_parts::{
+    self, CONFIG, CONFIG_VOLUME, FILE_MODE, PEER_TLS, config_map_volume, only_key, port, read_only_mount,
+    secret_volume, variable,
+};
 use super::{ObjectInputs, account, add_common_metadata, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
 use crate::cluster::notifications::{Files, SourceKind};
 use crate::cluster::secrets::CLIENT_SECRET;
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
-use crate::cluster::{
-    BACKUP_CREDENTIALS, CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_FILES, REDACT_KEY, TLS, ports,
-};
+use crate::cluster::{BACKUP_CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_FILES, REDACT_KEY, TLS, ports};
 use crate::names;
 
-/// Group id of the node's process in its image, and the `fsGroup` of its volume and Secrets.
-const GROUP: i64 = 10_001;
 /// Termination grace period, in which a node transfers its leaderships and finishes its in-flight requests and log
 /// writes.
 const GRACE_SECONDS: i64 = 300;
@@ -46,13 +42,6 @@ const STARTUP_FAILURES_MAX: i32 = 900;
 /// Stands for the node's command in the template's hash. Running pods carry that hash, so another word would restart them.
 const HASHED_COMMAND: &str = "standalone";
 
-/// The volume with the certificate between nodes.
-pub(super) const PEER_TLS: &str = "tls";
-
-const CONFIG: &str = "/etc/vivace/config";
-const STORAGE_CA: &str = "/etc/vivace/storage-ca";
-/// The folder of the public CAs in the image.
-const SYSTEM_CAS: &str = "/etc/ssl/certs";
 /// Volume with the CAs and client secrets of token issuers, one file for each.
 pub(super) const ISSUER_CA: &str = "issuer-ca";
 const ISSUER_CA_FOLDER: &str = "/etc/vivace/issuer-ca";
@@ -62,12 +51,11 @@ const BACKUP_KEYS: &str = "backup-credentials";
 const NOTIFICATIONS: &str = "notifications";
 /// Volume with the remote-write credentials.
 const RECEIVERS: &str = "span-metrics";
-const TOKEN: &str = "/var/run/secrets/tracing.vivace.dev/token";
 
 /// The pod template of a group, its hash, and the ignored parts of the overlay.
 pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> (PodTemplateSpec, String, Ignored) {
     let ours = placement::place(ours(cluster, group, given), cluster);
-    let (mut template, ignored) = overlay::apply(ours, &cluster.spec.pod_template);
+    let (mut template, ignored) = overlay::apply(ours, names::CONTAINER, &cluster.spec.pod_template);
     add_common_metadata(template.metadata.get_or_insert_default(), cluster);
     let hash = hash(template.clone());
     annotate(&mut template, names::POD_HASH, hash.clone());
@@ -141,17 +129,12 @@ fn ours(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> PodTemplateSp
     labels.extend(names::selector(&cluster.name));
     labels.insert(names::ZONE.to_owned(), group.name.clone());
     labels.insert(names::VERSION.to_owned(), cluster.version.clone());
-    if has_workload_identity(cluster, StorageType::Azure) {
-        labels.insert("azure.workload.identity/use".to_owned(), "true".to_owned());
-    }
+    let access = BucketAccess::of_nodes(cluster);
+    labels.extend(access.pod_label());
     // Only settings that need a restart are hashed; the limits in the same file are read again while the node runs.
-    let mut annotations = BTreeMap::from([(
-        "tracing.vivace.dev/settings".to_owned(),
-        config_map::static_hash(cluster, group),
-    )]);
-    // Nodes reload S3 credentials at runtime; other stores need a restart.
+    let mut annotations = BTreeMap::from([(names::SETTINGS.to_owned(), config_map::static_hash(cluster, group))]);
     if let Some(hash) = &cluster.credentials_hash
-        && cluster.spec.storage.r#type != StorageType::S3
+        && access.needs_restart_for_keys()
     {
         annotations.insert(names::CREDENTIALS.to_owned(), hash.clone());
     }
@@ -166,45 +149,19 @@ fn ours(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> PodTemplateSp
         }),
         spec: Some(PodSpec {
             service_account_name: Some(account::name(cluster)),
-            automount_service_account_token: Some(false),
-            enable_service_links: Some(false),
             termination_grace_period_seconds: Some(GRACE_SECONDS),
-            security_context: Some(PodSecurityContext {
-                run_as_non_root: Some(true),
-                fs_group: (!cluster.assigns_ids).then_some(GROUP),
-                fs_group_change_policy: Some("OnRootMismatch".to_owned()),
-                seccomp_profile: Some(SeccompProfile {
-                    type_: "RuntimeDefault".to_owned(),
-                    localhost_profile: None,
-                }),
-                ..PodSecurityContext::default()
-            }),
-            image_pull_secrets: (!cluster.spec.image.pull_secrets.is_empty()).then(|| {
-                let secrets = cluster.spec.image.pull_secrets.iter();
-                secrets
-                    .map(|secret| LocalObjectReference {
-                        name: secret.name.clone(),
-                    })
-                    .collect()
-            }),
             affinity: Some(placement::affinity(cluster, group)),
             node_selector: Some(cluster.spec.node_selector.clone()).filter(|labels| !labels.is_empty()),
             tolerations: Some(cluster.spec.tolerations.clone()).filter(|tolerations| !tolerations.is_empty()),
             priority_class_name: cluster.spec.priority_class_name.clone(),
             containers: vec![container(cluster, group)],
             volumes: Some(volumes(cluster)),
-            ..PodSpec::default()
+            ..pod_parts::pod(cluster)
         }),
     }
 }
 
 fn container(cluster: &Cluster, group: &Group) -> Container {
-    let port = |name: &str, number: i32| ContainerPort {
-        name: Some(name.to_owned()),
-        container_port: number,
-        protocol: Some("TCP".to_owned()),
-        ..ContainerPort::default()
-    };
     let mut ports = vec![
         port("otlp-grpc", names::OTLP_GRPC),
         port("otlp-http", names::OTLP_HTTP),
@@ -219,16 +176,6 @@ fn container(cluster: &Cluster, group: &Group) -> Container {
         ..port(other.name(), other.standard().into())
     }));
     Container {
-        name: names::CONTAINER.to_owned(),
-        image: Some(cluster.image.clone()),
-        image_pull_policy: Some(
-            match cluster.spec.image.pull_policy {
-                PullPolicy::Always => "Always",
-                PullPolicy::IfNotPresent => "IfNotPresent",
-                PullPolicy::Never => "Never",
-            }
-            .to_owned(),
-        ),
         args: Some(vec!["serve".to_owned(), config_argument()]),
         env: Some(environment(cluster, group)),
         ports: Some(ports),
@@ -245,19 +192,8 @@ fn container(cluster: &Cluster, group: &Group) -> Container {
             }),
             ..Lifecycle::default()
         }),
-        security_context: Some(SecurityContext {
-            allow_privilege_escalation: Some(false),
-            read_only_root_filesystem: Some(true),
-            run_as_non_root: Some(true),
-            capabilities: Some(Capabilities {
-                drop: Some(vec!["ALL".to_owned()]),
-                add: None,
-            }),
-            ..SecurityContext::default()
-        }),
-        termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(mounts(cluster)),
-        ..Container::default()
+        ..pod_parts::container(cluster, names::CONTAINER, &cluster.image)
     }
 }
 
@@ -267,99 +203,45 @@ fn probe(cluster: &Cluster, path: &str, period_seconds: i32, failures: i32) -> P
     } else {
         "HTTP"
     };
-    Probe {
-        http_get: Some(HTTPGetAction {
-            path: Some(path.to_owned()),
-            port: IntOrString::String("http-query".to_owned()),
-            scheme: Some(scheme.to_owned()),
-            ..HTTPGetAction::default()
-        }),
-        period_seconds: Some(period_seconds),
-        timeout_seconds: Some(3),
-        failure_threshold: Some(failures),
-        success_threshold: Some(1),
-        ..Probe::default()
-    }
-}
-
-fn has_workload_identity(cluster: &Cluster, kind: StorageType) -> bool {
-    let storage = &cluster.spec.storage;
-    let mode = storage.credentials.as_ref().map(|credentials| credentials.mode);
-    storage.r#type == kind && mode == Some(CredentialsMode::WorkloadIdentity)
+    pod_parts::probe(scheme, "http-query", path, period_seconds, failures)
 }
 
 fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
-    let field = |name: &str, path: &str| EnvVar {
-        name: name.to_owned(),
-        value_from: Some(k8s_openapi::api::core::v1::EnvVarSource {
-            field_ref: Some(k8s_openapi::api::core::v1::ObjectFieldSelector {
-                api_version: Some("v1".to_owned()),
-                field_path: path.to_owned(),
-            }),
-            ..Default::default()
-        }),
-        value: None,
-    };
-    let plain = |name: &str, value: String| EnvVar {
-        name: name.to_owned(),
-        value: Some(value),
-        value_from: None,
-    };
     let mut variables = Vec::new();
     if !cluster.is_single {
-        variables.push(field("VIVACE_NODE_NAME", "metadata.name"));
+        variables.push(pod_parts::name_variable());
         // The node's own name, as peers and the operator resolve it; the variable above is expanded by Kubernetes.
         let host = names::host("$(VIVACE_NODE_NAME)", &cluster.name, &cluster.namespace);
-        variables.push(plain("VIVACE_ADVERTISE", format!("{host}:{}", names::PEER)));
-        variables.extend(group.zone.clone().map(|zone| plain("VIVACE_ZONE", zone)));
+        variables.push(variable("VIVACE_ADVERTISE", format!("{host}:{}", names::PEER)));
+        variables.extend(group.zone.clone().map(|zone| variable("VIVACE_ZONE", zone)));
     }
     // The operator refuses new rules that cannot apply, and the nodes must not refuse those that run (`cluster::ratchet`).
-    variables.push(plain("VIVACE_RULES_CHECKED", "true".to_owned()));
-    if has_workload_identity(cluster, StorageType::S3)
-        && let Some(credentials) = &cluster.spec.storage.credentials
-        && let Some(role) = credentials.role_arn.clone()
-    {
-        // The variables that EKS's webhook would add; with these it adds nothing, and without the webhook they are
-        // needed.
-        variables.push(plain("AWS_ROLE_ARN", role));
-        variables.push(plain("AWS_WEB_IDENTITY_TOKEN_FILE", format!("{TOKEN}/token")));
-        let region = cluster.spec.storage.s3.as_ref().and_then(|s3| s3.region.clone());
-        variables.extend(region.map(|region| plain("AWS_REGION", region)));
-    }
-    if cluster.spec.storage.tls.ca_config_map_ref.is_some() {
-        variables.push(plain("SSL_CERT_FILE", format!("{STORAGE_CA}/ca.crt")));
-        // The file alone would replace the image's CAs, which token issuers and remote write need.
-        variables.push(plain("SSL_CERT_DIR", SYSTEM_CAS.to_owned()));
-    }
+    variables.push(variable("VIVACE_RULES_CHECKED", "true".to_owned()));
+    variables.extend(BucketAccess::of_nodes(cluster).variables());
     variables
 }
 
 fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
-    let mount = |name: &str, path: &str, read_only: bool| VolumeMount {
-        name: name.to_owned(),
-        mount_path: path.to_owned(),
-        read_only: read_only.then_some(true),
-        ..VolumeMount::default()
+    let data = VolumeMount {
+        read_only: None,
+        ..read_only_mount("data", DATA)
     };
-    let mut mounts = vec![mount("data", DATA, false), mount("config", CONFIG, true)];
-    for volume in volumes(cluster) {
+    let others = volumes(cluster).into_iter().filter_map(|volume| {
         let path = match volume.name.as_str() {
-            "credentials" => CREDENTIALS,
+            CONFIG_VOLUME => CONFIG,
             BACKUP_KEYS => BACKUP_CREDENTIALS,
             NOTIFICATIONS => NOTIFICATION_FILES,
             PEER_TLS => TLS,
             client_tls::VOLUME => client_tls::FOLDER,
             client_tls::CLIENT_CA => client_tls::CLIENT_CA_FOLDER,
             ISSUER_CA => ISSUER_CA_FOLDER,
-            "storage-ca" => STORAGE_CA,
-            "token" => TOKEN,
             names::REDACT_KEY_VOLUME => REDACT_KEY,
             RECEIVERS => SPAN_METRICS,
-            _ => continue,
+            other => bucket_access::mount_path(other)?,
         };
-        mounts.push(mount(&volume.name, path, true));
-    }
-    mounts
+        Some(read_only_mount(&volume.name, path))
+    });
+    std::iter::once(data).chain(others).collect()
 }
 
 /// Name of the Secret with the nodes' certificate.
@@ -371,94 +253,44 @@ pub(crate) fn tls_secret(cluster: Locator<'_>) -> String {
 }
 
 fn volumes(cluster: &Cluster) -> Vec<Volume> {
-    // Readable by the group only: the node refuses a world-readable secret.
-    let mode = Some(0o440);
-    let secret = |volume: &str, name: String| Volume {
-        name: volume.to_owned(),
-        secret: Some(SecretVolumeSource {
-            secret_name: Some(name),
-            default_mode: mode,
-            ..SecretVolumeSource::default()
-        }),
-        ..Volume::default()
-    };
-    let config_map = |volume: &str, name: String, items: Option<Vec<KeyToPath>>| Volume {
-        name: volume.to_owned(),
-        config_map: Some(ConfigMapVolumeSource {
-            name,
-            items,
-            default_mode: mode,
-            optional: None,
-        }),
-        ..Volume::default()
-    };
-    let storage = &cluster.spec.storage;
-    let mut volumes = vec![config_map("config", names::config(&cluster.name), None)];
-    if let Some(credentials) = &storage.credentials
-        && let Some(reference) = &credentials.secret_ref
-    {
-        volumes.push(secret("credentials", reference.name.clone()));
-    }
+    let access = BucketAccess::of_nodes(cluster);
+    let mut volumes = vec![config_map_volume(CONFIG_VOLUME, names::config(&cluster.name), None)];
+    volumes.extend(access.keys_volume());
     if cluster.has_certificates() {
-        volumes.push(secret(PEER_TLS, tls_secret(cluster.locator())));
+        volumes.push(secret_volume(PEER_TLS, tls_secret(cluster.locator())));
     }
     if cluster.settings.listen.tls.is_some() {
-        volumes.push(secret(client_tls::VOLUME, client_tls::secret(cluster.locator())));
+        volumes.push(secret_volume(client_tls::VOLUME, client_tls::secret(cluster.locator())));
     }
     if let Some(reference) = client_tls::mounted_client_ca(cluster) {
         let items = only_key(&reference, format!("{}/{}", reference.name, reference.key));
-        volumes.push(config_map(client_tls::CLIENT_CA, reference.name, items));
+        volumes.push(config_map_volume(client_tls::CLIENT_CA, reference.name, items));
     }
-    volumes.extend(issuer_authorities(cluster, mode));
-    if let Some(reference) = &storage.tls.ca_config_map_ref {
-        let items = only_key(reference, "ca.crt".to_owned());
-        volumes.push(config_map("storage-ca", reference.name.clone(), items));
-    }
+    volumes.extend(issuer_authorities(cluster));
+    volumes.extend(access.ca_volume());
     let optional = |mut volume: Volume| {
         volume.secret.iter_mut().for_each(|source| source.optional = Some(true));
         volume
     };
     // Always mounted, so that adding the first receiver with a secret restarts no pod.
-    volumes.push(optional(secret(RECEIVERS, names::span_metrics(&cluster.name))));
+    volumes.push(optional(secret_volume(RECEIVERS, names::span_metrics(&cluster.name))));
     // Without this Secret only the backup fails.
     let backup_keys = cluster
         .spec
         .backup
         .as_ref()
         .and_then(|backup| backup.storage.credentials.as_ref());
-    volumes.extend(backup_keys.map(|keys| optional(secret(BACKUP_KEYS, keys.secret_ref.name.clone()))));
-    volumes.extend(notification_files(cluster, mode));
+    volumes.extend(backup_keys.map(|keys| optional(secret_volume(BACKUP_KEYS, keys.secret_ref.name.clone()))));
+    volumes.extend(notification_files(cluster));
     // Without this Secret a node still answers queries, and takes the spans that need no hash.
     let key = cluster.spec.limits.redact_key_secret_name.clone();
-    volumes.extend(key.map(|name| optional(secret(names::REDACT_KEY_VOLUME, name))));
-    if has_workload_identity(cluster, StorageType::S3) {
-        volumes.push(Volume {
-            name: "token".to_owned(),
-            projected: Some(ProjectedVolumeSource {
-                default_mode: mode,
-                sources: Some(vec![VolumeProjection {
-                    service_account_token: Some(ServiceAccountTokenProjection {
-                        audience: Some("sts.amazonaws.com".to_owned()),
-                        expiration_seconds: Some(3_600),
-                        path: "token".to_owned(),
-                    }),
-                    ..VolumeProjection::default()
-                }]),
-            }),
-            ..Volume::default()
-        });
-    }
+    volumes.extend(key.map(|name| optional(secret_volume(names::REDACT_KEY_VOLUME, name))));
+    volumes.extend(access.token_volume());
     volumes
 }
 
-/// The `items` of a volume that mounts one key of a ConfigMap at `path`.
-fn only_key(reference: &ConfigMapKey, path: String) -> Option<Vec<KeyToPath>> {
-    let key = reference.key.clone();
-    Some(vec![KeyToPath { key, path, mode: None }])
-}
-
 /// The CA bundles and client secrets of token issuers. They are optional: nodes start without them and load them later.
-fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
+fn issuer_authorities(cluster: &Cluster) -> Option<Volume> {
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
     let sources = issuers.clone().filter_map(|issuer| {
         let reference = issuer.ca_config_map_ref.as_ref()?;
@@ -489,7 +321,7 @@ fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
     (!sources.is_empty()).then(|| Volume {
         name: ISSUER_CA.to_owned(),
         projected: Some(ProjectedVolumeSource {
-            default_mode: mode,
+            default_mode: FILE_MODE,
             sources: Some(sources),
         }),
         ..Volume::default()
@@ -497,7 +329,7 @@ fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
 }
 
 /// The files of the receivers. Without a Secret or a ConfigMap only that receiver's notifications fail.
-fn notification_files(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
+fn notification_files(cluster: &Cluster) -> Option<Volume> {
     let receivers = cluster.spec.incidents.iter().flat_map(|incidents| &incidents.receivers);
     let files = receivers.flat_map(|receiver| Files::of(receiver).all());
     let sources = Vec::from_iter(files.map(|file| {
@@ -518,7 +350,7 @@ fn notification_files(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
     (!sources.is_empty()).then(|| Volume {
         name: NOTIFICATIONS.to_owned(),
         projected: Some(ProjectedVolumeSource {
-            default_mode: mode,
+            default_mode: FILE_MODE,
             sources: Some(sources),
         }),
         ..Volume::default()

@@ -1,6 +1,6 @@
-//! The nodes' pod disruption budget (PDB), network policy and cert-manager certificate.
+//! The nodes' pod disruption budget (PDB), and the network policies and cert-manager certificates of nodes and scanners.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::cluster::incidents::ReceiverType;
 use crds::cluster::observability::When;
@@ -17,6 +17,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 use settings::receivers::Port;
 
+use super::bucket_access::BucketAccess;
 use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, metadata};
 use crate::cluster::{Cluster, ports};
 use crate::names;
@@ -115,16 +116,24 @@ fn port(number: i32) -> NetworkPolicyPort {
     }
 }
 
+fn pods_with(labels: BTreeMap<String, String>) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        pod_selector: Some(selected(labels)),
+        ..NetworkPolicyPeer::default()
+    }
+}
+
 /// The nodes' ingress and egress rules.
 pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<NetworkPolicy> {
     let wanted = &cluster.spec.exposure.network_policy;
     if !wanted.enabled {
         return None;
     }
-    let own = NetworkPolicyPeer {
-        pod_selector: Some(selected(names::selector(&cluster.name))),
-        ..NetworkPolicyPeer::default()
-    };
+    let own = pods_with(names::selector(&cluster.name));
+    let scanners = given
+        .scanners
+        .as_ref()
+        .map(|_| pods_with(names::scanner_selector(&cluster.name)));
     let operator = NetworkPolicyPeer {
         namespace_selector: Some(selected([(KUBERNETES_NAMESPACE, &cluster.operator_namespace)])),
         pod_selector: Some(selected([OPERATOR])),
@@ -144,6 +153,8 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
     };
     if let Some(peers) = &mut tunnel_from {
         peers.extend([own.clone(), operator.clone()]);
+        // In a mesh, scanners have no other way to the peer port.
+        peers.extend(scanners.clone());
     }
     let ports = |own: &[i32], others: Vec<Port>| {
         let others = others.into_iter().map(|other| NetworkPolicyPort {
@@ -174,6 +185,10 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
             ports: Some(vec![port(ISTIO_TUNNEL), port(LINKERD_TUNNEL)]),
         },
     ];
+    ingress.extend(scanners.map(|scanners| NetworkPolicyIngressRule {
+        from: Some(vec![scanners]),
+        ports: Some(vec![port(names::PEER)]),
+    }));
     ingress.extend(wanted.extra_ingress.clone());
     Some(NetworkPolicy {
         metadata: metadata(cluster, &cluster.name),
@@ -181,31 +196,64 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
             pod_selector: Some(selected(names::selector(&cluster.name))),
             policy_types: Some(vec!["Ingress".to_owned(), "Egress".to_owned()]),
             ingress: Some(ingress),
-            egress: Some(egress(cluster, given, own)),
+            egress: Some(egress(cluster, of_nodes(cluster, given, own))),
         }),
     })
 }
 
-fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Vec<NetworkPolicyEgressRule> {
-    let udp = |number: i32| NetworkPolicyPort {
-        protocol: Some("UDP".to_owned()),
-        ..port(number)
+/// The scanners' rules: they reach the nodes' peer port and the bucket, and serve only their metrics.
+pub(super) fn for_scanners(
+    cluster: &Cluster,
+    given: &ObjectInputs,
+    access: BucketAccess<'_>,
+    metadata: ObjectMeta,
+) -> Option<NetworkPolicy> {
+    let wanted = &cluster.spec.exposure.network_policy;
+    if !wanted.enabled {
+        return None;
+    }
+    // Prometheus is among the readers, because the nodes' metrics are on their query port.
+    let readers = wanted.query_from.iter().cloned().chain(ISTIO_PROBES.map(block));
+    let mut ingress = vec![NetworkPolicyIngressRule {
+        from: (!wanted.query_from.is_empty()).then(|| readers.collect()),
+        ports: Some([names::QUERY, ISTIO_TUNNEL, LINKERD_TUNNEL].map(port).into()),
+    }];
+    ingress.extend(wanted.extra_ingress.clone());
+    let destinations = Destinations {
+        nodes: NetworkPolicyEgressRule {
+            to: Some(vec![pods_with(names::selector(&cluster.name))]),
+            ports: Some(vec![port(names::PEER)]),
+        },
+        ports: BTreeSet::new(),
+        pods: vec![&given.store],
+        access,
+        signs_requests: false,
     };
-    let mut rules = vec![
-        NetworkPolicyEgressRule {
-            to: Some(vec![own]),
-            ports: None,
-        },
-        NetworkPolicyEgressRule {
-            to: None,
-            ports: Some(DNS.into_iter().flat_map(|number| [udp(number), port(number)]).collect()),
-        },
-    ];
-    // An object store has no fixed addresses, so the rule names only ports: the endpoint's and, for an in-cluster
-    // store, its pods'.
-    let mut ports: BTreeSet<i32> = [443].into();
-    ports.extend(endpoint(cluster).map(|endpoint| endpoint.port));
-    ports.extend(given.receivers.iter().map(|(port, _)| port));
+    Some(NetworkPolicy {
+        metadata,
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(selected(names::scanner_selector(&cluster.name))),
+            policy_types: Some(vec!["Ingress".to_owned(), "Egress".to_owned()]),
+            ingress: Some(ingress),
+            egress: Some(egress(cluster, destinations)),
+        }),
+    })
+}
+
+/// Where one kind of pod connects to, besides DNS, the bucket's port and a service mesh.
+struct Destinations<'a> {
+    nodes: NetworkPolicyEgressRule,
+    /// Ports at any address.
+    ports: BTreeSet<i32>,
+    /// The pods behind the bucket and those ports.
+    pods: Vec<&'a StorePods>,
+    access: BucketAccess<'a>,
+    /// The pods need a cloud identity for more than the bucket.
+    signs_requests: bool,
+}
+
+fn of_nodes<'a>(cluster: &'a Cluster, given: &'a ObjectInputs, own: NetworkPolicyPeer) -> Destinations<'a> {
+    let mut ports = BTreeSet::from_iter(given.receivers.iter().map(|(port, _)| *port));
     ports.extend(
         cluster
             .settings
@@ -219,8 +267,40 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
             .any(|receiver| receiver.r#type == ReceiverType::Alertmanager)
             .then_some(ALERTMANAGER),
     );
+    let receivers = &cluster.spec.span_metrics.remote_write;
+    Destinations {
+        nodes: NetworkPolicyEgressRule {
+            to: Some(vec![own]),
+            ports: None,
+        },
+        ports,
+        pods: std::iter::once(&given.store)
+            .chain(given.receivers.iter().map(|(_, pods)| pods))
+            .collect(),
+        access: BucketAccess::of_nodes(cluster),
+        signs_requests: receivers.iter().any(|receiver| receiver.sigv4.is_some()),
+    }
+}
+
+fn egress(cluster: &Cluster, destinations: Destinations<'_>) -> Vec<NetworkPolicyEgressRule> {
+    let udp = |number: i32| NetworkPolicyPort {
+        protocol: Some("UDP".to_owned()),
+        ..port(number)
+    };
+    let mut rules = vec![
+        destinations.nodes,
+        NetworkPolicyEgressRule {
+            to: None,
+            ports: Some(DNS.into_iter().flat_map(|number| [udp(number), port(number)]).collect()),
+        },
+    ];
+    // An object store has no fixed addresses, so the rule names only ports: the endpoint's and, for an in-cluster
+    // store, its pods'.
+    let mut ports = destinations.ports;
+    ports.insert(443);
+    ports.extend(endpoint(cluster).map(|endpoint| endpoint.port));
     let mut unseen = BTreeSet::new();
-    for pods in std::iter::once(&given.store).chain(given.receivers.iter().map(|(_, pods)| pods)) {
+    for pods in destinations.pods {
         match pods {
             StorePods::Elsewhere => {}
             StorePods::Ports(theirs) => ports.extend(theirs),
@@ -249,12 +329,10 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
         }]),
         ports: None,
     });
-    let credentials = cluster.spec.storage.credentials.as_ref();
-    let receivers = &cluster.spec.span_metrics.remote_write;
-    let signs = receivers.iter().any(|receiver| receiver.sigv4.is_some());
-    if signs || credentials.is_some_and(|credentials| credentials.mode != CredentialsMode::Static) {
+    let mode = destinations.access.mode();
+    if destinations.signs_requests || mode.is_some_and(|mode| mode != CredentialsMode::Static) {
         // Pod Identity's agent runs on the machine itself, which no `ipBlock` matches under Cilium.
-        let has_agent = credentials.is_some_and(|credentials| credentials.mode == CredentialsMode::PodIdentity);
+        let has_agent = mode == Some(CredentialsMode::PodIdentity);
         rules.push(NetworkPolicyEgressRule {
             to: (!has_agent).then(|| METADATA.map(block).into()),
             ports: Some(vec![port(80), port(988)]),

@@ -20,6 +20,7 @@ use rustls::pki_types::pem::PemObject as _;
 use settings::{AccessMode, AccessSettings, LimitSettings};
 
 use crate::api::{config_map_value, list_visible, secret_value};
+use crate::cluster::scanners::{ScannerKeys, own_credentials};
 use crate::cluster::secrets::{StoreKeys, references};
 use crate::cluster::span_metrics::{self, SecretFiles, Source};
 use crate::cluster::tenants::{self, Candidate};
@@ -82,6 +83,7 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
         let token = secret_value(client, &namespace, &keys.secret_ref.name, key).await?;
         lookups.has_backup_session_token = token.is_some();
     }
+    lookups.scanner_keys = scanner_keys(client, &namespace, &resource.spec).await?;
     if let Some(name) = &resource.spec.limits.redact_key_secret_name {
         lookups.is_redact_key_missing = secret_value(client, &namespace, name, "key").await?.is_none();
     }
@@ -89,6 +91,22 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
     (lookups.span_metrics_files, lookups.span_metrics_missing) = copies(client, wanted).await?;
     lookups.missing_authorities = missing_authorities(client, &namespace, &resource.spec).await?;
     Ok(lookups)
+}
+
+async fn scanner_keys(client: &Client, namespace: &str, spec: &TracingClusterSpec) -> Result<ScannerKeys, kube::Error> {
+    let Some((credentials, reference)) = own_credentials(spec).and_then(|own| Some((own, own.secret_ref.as_ref()?)))
+    else {
+        return Ok(ScannerKeys::default());
+    };
+    let secret = Api::<Secret>::namespaced(client.clone(), namespace)
+        .get_opt(&reference.name)
+        .await?;
+    let data = secret.and_then(|secret| secret.data);
+    let session_token = StoreKeys::new(credentials.secret_keys.as_ref()).session_token;
+    Ok(ScannerKeys {
+        hash: data.as_ref().map(hash),
+        has_session_token: data.is_some_and(|data| data.contains_key(session_token)),
+    })
 }
 
 /// The tenants of a cluster in `namespace`, each with the labels of its own.
@@ -258,6 +276,7 @@ pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
     let own = [
         names::ca(&name),
         names::peer_tls(&name),
+        names::scanner_tls(&name),
         names::client_ca(&name),
         names::client_tls(&name),
         names::access(&name),

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crds::TracingClusterStatus;
-use crds::cluster::status::{AccessStatus, AutoscalingStatus, GroupStatus, MoveStatus, Operation, OperationKind};
+use crds::cluster::status::{
+    AccessStatus, AutoscalingStatus, GroupStatus, MoveStatus, Operation, OperationKind, ScannersStatus,
+};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Toleration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -27,6 +29,7 @@ use crate::observe::client_tls::{ClientTlsSecrets, ClientTlsState};
 use crate::observe::placement::Placement;
 use crate::observe::rollouts::Subscriber;
 use crate::observe::room::Room;
+use crate::observe::scanners::ObservedScanners;
 use crate::observe::secrets::MissingSecret;
 use crate::observe::service_accounts::ServiceAccountIssuer;
 use crate::observe::tokens::TokenSecrets;
@@ -59,6 +62,8 @@ pub struct SavedState {
     pub finalized_version: Option<String>,
     /// The autoscaler's state; `None` unless the operator autoscales this cluster.
     pub autoscaling: Option<AutoscalingStatus>,
+    /// The state of the scanners' autoscaler; `None` without `spec.scanners`.
+    pub scanners: Option<ScannersStatus>,
 }
 
 /// Maximum number of retired ids in the status; the oldest are dropped. Ids only grow, so a dropped one is never
@@ -93,6 +98,7 @@ impl SavedState {
             restarted_at: status.restarted_at.clone(),
             finalized_version: status.finalized_version.clone(),
             autoscaling: status.autoscaling.clone(),
+            scanners: status.scanners.clone(),
         }
     }
 
@@ -117,6 +123,7 @@ impl SavedState {
         status.restarted_at.clone_from(&self.restarted_at);
         status.finalized_version.clone_from(&self.finalized_version);
         status.autoscaling.clone_from(&self.autoscaling);
+        status.scanners.clone_from(&self.scanners);
     }
 
     /// Pods of all groups together.
@@ -161,6 +168,8 @@ pub struct Observed {
     pub saved: SavedState,
     /// The spec has changed since the status was written.
     pub is_spec_new: bool,
+    /// The ring's feature level when a leader last answered.
+    pub feature_level: Option<u32>,
     /// StatefulSets by name.
     pub sets: BTreeMap<String, ObservedSet>,
     /// Pods by name.
@@ -169,6 +178,7 @@ pub struct Observed {
     pub claims: BTreeMap<String, ObservedClaim>,
     /// The status of each node that answered, by pod.
     pub nodes: BTreeMap<String, NodeStatus>,
+    pub scanners: Box<ObservedScanners>,
     /// The TLS handshake with a node has failed.
     pub is_distrusted: bool,
     /// Whether the storage class allows volume expansion; `None` if unknown.
@@ -202,7 +212,8 @@ pub struct ExternalState {
     pub trusted_accounts: Vec<String>,
     /// The other namespaces that `auth.access.senderNamespaceSelector` selects.
     pub sender_namespaces: Vec<String>,
-    /// Kind and namespace of the cluster's objects that no owner reference ties to it.
+    /// Kind and namespace of the cluster's objects that `apply` would not list by itself: those that no owner reference
+    /// ties to it, and the scanners' Deployment.
     pub places: BTreeSet<(&'static str, String)>,
     pub missing_secrets: Vec<MissingSecret>,
     pub placement: Placement,

@@ -318,10 +318,15 @@ pub(crate) fn observed_pod(pod: &Pod) -> ObservedPod {
     }
 }
 
-/// Why the node's container does not run: its waiting reason or its termination message.
+/// Why our container does not run: its waiting reason or its termination message.
 fn termination_message(pod: &Pod) -> Option<String> {
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
-    let ours = statuses.iter().find(|status| status.name == names::CONTAINER)?;
+    let is_scanner = pod
+        .labels()
+        .get(names::COMPONENT)
+        .is_some_and(|component| component == names::SCANNER);
+    let name = if is_scanner { names::SCANNER } else { names::CONTAINER };
+    let ours = statuses.iter().find(|status| status.name == name)?;
     let ended = |state: &Option<k8s_openapi::api::core::v1::ContainerState>| {
         let terminated = state.as_ref()?.terminated.as_ref()?;
         let message = terminated.message.as_deref().unwrap_or_default().trim();
@@ -343,6 +348,6 @@ fn termination_message(pod: &Pod) -> Option<String> {
 }
 
 /// Bounds a foreign message for the status.
-fn truncated(text: &str) -> String {
+pub(super) fn truncated(text: &str) -> String {
     text.chars().take(400).collect()
 }

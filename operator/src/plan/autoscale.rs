@@ -9,9 +9,10 @@
 //!   were missing. Fewer nodes are recommended only if their projected load meets every target.
 //! - Pods that never joined hold no data. After the scale-up's cooldown they are taken back as soon as the load no
 //!   longer needs them.
+//! - While scanners run, the load of queries adds no node.
 //! - Equal recommendations are merged, so that a quiet cluster's status does not change.
 
-mod history;
+pub(super) mod history;
 mod load;
 
 use crds::Period;

@@ -1,12 +1,17 @@
-//! Plans the creation and renewal of the certificates for TLS between nodes.
+//! Plans the creation and renewal of the certificates for TLS between nodes, and between nodes and scanners.
 //!
-//! Pure: [`crate::observe::certificates`] reads the two Secrets, and [`crate::apply::ca`] generates keys.
+//! Pure: [`crate::observe::certificates`] reads the Secrets, and [`crate::apply::ca`] generates keys.
 
 use crds::cluster::security::TlsMode;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
 
+use crate::admin::trust_hash;
 use crate::cluster::Cluster;
-use crate::observe::certificates::{CertificateSecrets, bundle, text};
+use crate::objects::missing_entries;
+use crate::observe::certificates::{CertificateSecrets, NOT_AFTER, SIGNED_BY, bundle, text, time};
+use crate::observe::state::Observed;
 use crate::x509::is_leaf_due;
 
 /// One step of a CA rotation.
@@ -26,9 +31,10 @@ pub struct CertificateRenewal {
     /// The CA Secret is missing.
     pub creates_ca: bool,
     pub leaf: LeafAction,
+    pub scanner: LeafAction,
 }
 
-/// The action for the nodes' leaf certificate.
+/// The action for the nodes' or the scanners' certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LeafAction {
     #[default]
@@ -62,5 +68,32 @@ pub fn renewal(cluster: &Cluster, secrets: &CertificateSecrets, now: Timestamp) 
     CertificateRenewal {
         creates_ca: secrets.ca.is_none(),
         leaf,
+        scanner: LeafAction::Keep,
+    }
+}
+
+/// The update that the certificate of a running pool needs.
+///
+/// It follows the nodes' certificate through a rotation: it gets each new trust bundle, and is issued by a new CA once the
+/// nodes' is. That is written before the rotation's next step, so the rotation never waits for a scanner.
+pub fn scanner_renewal(cluster: &Cluster, observed: &Observed) -> LeafAction {
+    let ca = observed.certificate_secrets.ca.as_ref();
+    let Some(ca) = ca.filter(|_| observed.scanners.certificate_conflict.is_none()) else {
+        return LeafAction::Keep;
+    };
+    let nodes = observed.certificate_secrets.state(cluster, observed.now);
+    let is_ca_trusted = !nodes.has_previous || nodes.is_leaf_of_current;
+    let (renew_before, common) = (&cluster.spec.tls.renew_before, &cluster.spec.common_metadata);
+    let renew_before = renew_before.duration().unwrap_or_default();
+    let is_current = |leaf: &Secret| {
+        leaf.annotations().get(SIGNED_BY) == text(ca, "ca.crt").map(|pem| trust_hash(&pem)).as_ref()
+            && time(leaf, NOT_AFTER).is_some_and(|end| !is_leaf_due(end, renew_before, observed.now))
+            && missing_entries(&common.labels, leaf.metadata.labels.as_ref()).is_empty()
+            && missing_entries(&common.annotations, leaf.metadata.annotations.as_ref()).is_empty()
+    };
+    match &observed.scanners.certificate.leaf {
+        found if is_ca_trusted && !found.as_ref().is_some_and(is_current) => LeafAction::Renew,
+        Some(leaf) if text(leaf, "ca.crt") != Some(bundle(ca)) => LeafAction::UpdateTrust,
+        _ => LeafAction::Keep,
     }
 }

@@ -17,6 +17,7 @@ use crate::objects::tls_secret;
 use crate::observe::placement::Obstacle;
 use crate::observe::state::{Observed, ObservedClaim, ObservedPod, SavedState};
 use crate::plan::autoscale::{self, Scaling};
+use crate::plan::scanners::{self, ScannerPlan};
 
 /// Hash of the pod template by group.
 pub type Hashes = BTreeMap<String, String>;
@@ -39,6 +40,8 @@ pub struct ClusterView<'a> {
     pub replicas: u32,
     /// `None` unless the operator does the autoscaling.
     pub scaling: Option<Scaling>,
+    /// `None` without `spec.scanners`.
+    pub scanners: Option<ScannerPlan>,
     hashes: &'a Hashes,
     slots: Vec<Slot>,
     ring: Option<&'a RingView>,
@@ -61,6 +64,7 @@ impl<'a> ClusterView<'a> {
             ring: ring(cluster, observed),
             replicas: cluster.replicas,
             scaling: None,
+            scanners: scanners::decide(cluster, observed),
             cluster,
             observed,
             hashes,
@@ -81,6 +85,11 @@ impl<'a> ClusterView<'a> {
 
     pub fn slot(&self, pod: &str) -> Option<&Slot> {
         self.slots.iter().find(|slot| slot.pod == pod)
+    }
+
+    /// Whether the pool of scanners runs, even if it is scaled to zero.
+    pub fn has_scanners(&self) -> bool {
+        self.scanners.as_ref().is_some_and(|pool| pool.inputs.is_ok())
     }
 
     /// The ring as its leader sees it; `None` unless a leader with a quorum answered.
@@ -319,7 +328,7 @@ impl<'a> ClusterView<'a> {
         has_room && is_replicated && self.pod(pod).is_some_and(|pod| pod.machine.is_none())
     }
 
-    /// The saved state, updated with the times at which volumes were lost, the autoscaling recommendation, and the
+    /// The saved state, updated with the times at which volumes were lost, the autoscaling recommendations, and the
     /// finalized version if it has none yet.
     pub(super) fn updated_state(&self) -> SavedState {
         let mut saved = self.observed.saved.clone();
@@ -338,6 +347,7 @@ impl<'a> ClusterView<'a> {
         saved.owner_seen_at = super::rebuild::owner_seen_at(self);
         saved.finalized_version = saved.finalized_version.or_else(|| self.version_at_enabled_level());
         saved.autoscaling = self.scaling.as_ref().map(|scaling| scaling.status.clone());
+        saved.scanners = self.scanners.as_ref().map(|pool| pool.status.clone());
         saved
     }
 
@@ -381,7 +391,7 @@ impl<'a> ClusterView<'a> {
 }
 
 /// The view of this cluster's leader with a quorum. If two nodes claim to be the leader, the later term wins.
-fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
+pub(super) fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
     // Until an id is saved, any cluster id is accepted.
     let is_unknown = observed.saved.cluster_id.is_none() || was_standalone(cluster, observed);
     let ours = observed.nodes.iter().filter(|(pod, node)| match cluster.is_single {
@@ -396,6 +406,6 @@ fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
     .max_by_key(|view| (view.term, view.commit_index))
 }
 
-fn was_standalone(cluster: &Cluster, observed: &Observed) -> bool {
+pub(super) fn was_standalone(cluster: &Cluster, observed: &Observed) -> bool {
     observed.saved.cluster_id.as_ref() == Some(&cluster.uid)
 }

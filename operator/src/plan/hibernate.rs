@@ -68,14 +68,14 @@ pub(super) fn step(view: &ClusterView<'_>, saved: SavedState) -> Decision {
     if let Some(action) = awake {
         return with_action(saved, "Hibernate", action, view.observed);
     }
-    match view.observed.pods.len() {
+    match view.observed.pods.len() + view.observed.scanners.pods.len() {
         0 => {
             let message = "hibernated: volumes and bucket are kept, and spec.hibernated: false starts the nodes again";
             Decision::new(saved, message, REQUEUE_IDLE)
         }
         left => Decision {
             is_due: true,
-            ..Decision::new(saved, format!("{left} nodes are stopping"), REQUEUE_BUSY)
+            ..Decision::new(saved, format!("{left} pods are stopping"), REQUEUE_BUSY)
         },
     }
 }

@@ -58,6 +58,7 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
         tokens: access.tokens.clone(),
         receivers: external_state.receivers,
         client_ca: observed.client_ca(),
+        scanners: super::scanners::inputs(cluster, observed),
         service_account_keys: observed.service_accounts.as_ref().map(|issuer| issuer.keys.clone()),
     }
 }

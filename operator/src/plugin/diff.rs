@@ -187,6 +187,7 @@ fn text(previews: &BTreeMap<String, Preview>) -> String {
             ("nodes added", added),
             ("pods restarted", joined(&preview.restarted_pods)),
             ("pods removed", joined(&preview.removed_pods)),
+            ("scanners", preview.scanners.clone()),
             ("volumes replaced", joined(&preview.replaced_claims)),
             ("volumes deleted", joined(&preview.deleted_claims)),
             ("access ends", preview.ended_access.clone()),
@@ -195,7 +196,9 @@ fn text(previews: &BTreeMap<String, Preview>) -> String {
         ];
         let verdict = match preview.is_destructive() {
             true => "destructive",
-            false if preview.restarted_pods.is_empty() => "no pod restarts, and nothing is destroyed",
+            false if preview.restarted_pods.is_empty() && preview.scanners.is_empty() => {
+                "no pod restarts, and nothing is destroyed"
+            }
             false => "nothing is destroyed",
         };
         let _ = writeln!(text, "{cluster}: {verdict}");

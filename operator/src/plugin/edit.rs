@@ -29,7 +29,8 @@ impl Session {
     pub async fn drain(&self, cluster: &str, pod: &str) -> anyhow::Result<String> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let found = pods.get(pod).await?;
-        if found.labels().get(names::CLUSTER).map(String::as_str) != Some(cluster) {
+        let label = |key: &str| found.labels().get(key).map(String::as_str);
+        if label(names::CLUSTER) != Some(cluster) || label(names::COMPONENT) != Some(names::STORAGE) {
             bail!("{pod} is no node of {cluster}");
         }
         let patch = json!({"metadata": {"annotations": {names::RETIRE: "true"}}});

@@ -48,9 +48,17 @@ fn status(cluster: &TracingCluster) -> String {
             "Nodes",
             format!("{} of {} ready", status.ready_replicas, status.replicas),
         ),
-        fact("Version", or_dash(status.version.as_ref())),
-        fact("Id", or_dash(status.cluster_id.as_ref())),
     ];
+    if let Some(pool) = &status.scanners {
+        let (ready, desired, reason) = (
+            pool.ready_replicas,
+            pool.desired_replicas,
+            or_dash(pool.reason.as_ref()),
+        );
+        facts.push(fact("Scanners", format!("{ready} of {desired} ready; {reason}")));
+    }
+    facts.push(fact("Version", or_dash(status.version.as_ref())));
+    facts.push(fact("Id", or_dash(status.cluster_id.as_ref())));
     if let Some(operation) = &status.operation {
         let mut text = format!(
             "{:?} of {}: {}",
@@ -205,6 +213,16 @@ mod tests {
         let raft = serde_json::from_value(serde_json::json!({"unseenSince": since})).unwrap();
         cluster.status.as_mut().unwrap().raft = raft;
         assert!(ring(&cluster).contains(since), "{}", ring(&cluster));
+    }
+
+    #[test]
+    fn only_a_cluster_with_scanners_has_their_row() {
+        let mut cluster = cluster();
+        assert!(!status(&cluster).contains("Scanners"));
+        let pool = serde_json::json!({"desiredReplicas": 3, "readyReplicas": 2, "reason": "why"});
+        cluster.status.as_mut().unwrap().scanners = serde_json::from_value(pool).unwrap();
+        let text = status(&cluster);
+        assert!(text.contains("Scanners  2 of 3 ready; why"), "{text}");
     }
 
     #[test]

@@ -31,6 +31,7 @@ mod placement;
 mod raft;
 mod recovery;
 pub(super) mod retention;
+mod scanners;
 mod storage;
 mod volumes;
 pub(super) mod writes;
@@ -199,6 +200,7 @@ pub(super) fn conditions_of(
     recovery::condition(conditions, cluster, applied.access());
     span_metrics::condition(conditions, cluster, observed);
     autoscaling_condition(conditions, view);
+    scanners::condition(conditions, view);
     config_condition(conditions, cluster);
     pod_template_condition(conditions, cluster, applied);
     health.phase()

@@ -174,6 +174,13 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
         // Events of the same action would be merged into the first.
         reported.push(event(false, "Autoscaled", &format!("Scale{from}To{to}"), &message));
     }
+    if let (Some(old), Some(new)) = (&before.scanners, &after.scanners)
+        && old.desired_replicas != new.desired_replicas
+    {
+        let (from, to, why) = (old.desired_replicas, new.desired_replicas, new.reason.as_deref());
+        let message = format!("from {from} to {to} scanners: {}", why.unwrap_or_default());
+        reported.push(event(false, "ScannersScaled", &format!("Scale{from}To{to}"), &message));
+    }
     reported.extend(members(before, after));
     reported.extend(takeover(before, after));
     reported.extend(repair(before, after));
@@ -209,6 +216,9 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
             RETENTION_SHORTENED => (true, *kind, "Observe"),
             "GrafanaReady" if is_false => (true, "GrafanaNotReady", "Apply"),
             "WritesAccepted" | "RetentionMet" | "CopiesApart" | "ClaimsIntact" if is_false => (true, reason, "Observe"),
+            "ScannersReady" if ["NoScanner", "NoCertificate", "PodsNotStarted"].contains(&reason) => {
+                (true, reason, "Observe")
+            }
             "ScalingLimited" if reason != "SignalsMissing" => (true, reason, "Plan"),
             RESTORED => (!is_true && reason != "Copying", reason, "Restore"),
             "Ready" if is_true => (false, "Ready", "Observe"),

@@ -17,7 +17,7 @@ pub(super) fn set_conditions(
     observed: &Observed,
     decision: &Decision,
 ) -> &'static str {
-    let is_hibernated = observed.pods.is_empty() && decision.action.is_none();
+    let is_hibernated = observed.pods.is_empty() && observed.scanners.pods.is_empty() && decision.action.is_none();
     let phase = if is_hibernated { "Hibernated" } else { "Hibernating" };
     let message = decision.message.as_str();
     conditions.set("Ready", false, phase, message);

@@ -15,7 +15,6 @@ use crate::apply::Applied;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::client_tls::{self, ClientCa};
-use crate::observe::client_tls::ClientTlsState;
 use crate::observe::state::Observed;
 use crate::plan::{ClusterView, Decision};
 
@@ -140,11 +139,19 @@ pub(super) fn members(view: &ClusterView<'_>, decision: &Decision, before: &[Mem
         .collect()
 }
 
-pub(super) fn certificates(applied: &Applied<'_>, clients: &ClientTlsState) -> Vec<CertificateStatus> {
-    let state = applied.certificates();
+pub(super) fn certificates(view: &ClusterView<'_>, applied: &Applied<'_>) -> Vec<CertificateStatus> {
+    let (state, clients) = (applied.certificates(), &view.observed.client_tls);
+    // Nobody renews the certificate of a pool that does not run.
+    let has_scanners = view.has_scanners();
+    let scanners = view
+        .observed
+        .scanners
+        .certificate
+        .state(view.cluster, view.observed.now);
     let all = [
         ("ca", state.ca_not_after),
         ("peer", state.leaf_not_after),
+        ("scanner", scanners.leaf_not_after.filter(|_| has_scanners)),
         ("client-ca", clients.ca_not_after),
         ("client", clients.not_after),
     ];

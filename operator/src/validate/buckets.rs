@@ -1,4 +1,4 @@
-//! The nodes' settings for the cluster's bucket and for its backup.
+//! The nodes' settings for the cluster's bucket and for its backup, and the scanners' for the bucket.
 
 use std::path::PathBuf;
 
@@ -7,6 +7,7 @@ use crds::cluster::storage::{Credentials, CredentialsMode, Recovery, Storage, St
 use settings::backup::{AUTOMATIC, BackupSettings, RoleSettings};
 use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settings, StorageSettings};
 
+use crate::cluster::scanners::ScannerKeys;
 use crate::cluster::secrets::StoreKeys;
 use crate::cluster::{BACKUP_CREDENTIALS, CREDENTIALS, Cluster, Problem, period};
 
@@ -37,6 +38,29 @@ pub(super) fn storage(cluster: &Cluster) -> StorageSettings {
         storage.read_cache = Some(settings::ByteSize(mebibytes << 20));
     }
     storage
+}
+
+/// The nodes' bucket, with their timeouts and without their disk. `own` replaces the nodes' credentials.
+pub(super) fn for_scanners(cluster: &Cluster, own: Option<&Credentials>, secret: &ScannerKeys) -> StorageSettings {
+    let mut settings = StorageSettings {
+        read_cache: None,
+        move_from: None,
+        ..cluster.settings.storage.clone()
+    };
+    if let Some(own) = own {
+        let storage = Storage {
+            credentials: Some(own.clone()),
+            ..cluster.spec.storage.clone()
+        };
+        let keys = KeyFiles {
+            folder: CREDENTIALS,
+            names: StoreKeys::new(own.secret_keys.as_ref()),
+            has_session_token: secret.has_session_token,
+        };
+        let StorageSettings { s3, gcs, azure, .. } = bucket(&storage, cluster.prefix.clone(), &keys);
+        (settings.s3, settings.gcs, settings.azure) = (s3, gcs, azure);
+    }
+    settings
 }
 
 pub(super) fn backup(cluster: &Cluster, problems: &mut Vec<Problem>) -> Option<BackupSettings> {

@@ -13,6 +13,7 @@ use settings::{AccessSettings, Grant, NodeSettings};
 use super::settings_of::spec_field;
 use crate::cluster::tenants::Candidate;
 use crate::cluster::{Cluster, Problem, privacy};
+use crate::objects::scanners::{self, Release};
 
 /// The fields of a section that a switch makes unused.
 enum Unused {
@@ -43,6 +44,8 @@ const SWITCHES: &[(&str, &str, &str, Unused)] = &[
     ("receivers.otlp.grpc", "enabled", "false", Only(&["port"])),
     ("receivers.otlp.http", "enabled", "false", Only(&["port"])),
     ("receivers.xray", "enabled", "false", All),
+    ("scanners", "mode", "External", Only(&["minReplicas", "scaleDown"])),
+    ("scanners.serviceAccount", "create", "false", Only(&["annotations"])),
     ("serviceAccount", "create", "false", Only(&["annotations"])),
     ("spanMetrics", "enabled", "Never", All),
 ];
@@ -50,6 +53,7 @@ const SWITCHES: &[(&str, &str, &str, Unused)] = &[
 /// Sets [`Cluster::ineffective`], and the same in each tenant's verdict.
 pub(super) fn record(cluster: &mut Cluster, candidates: &[Candidate]) {
     let mut own = switched_off(cluster);
+    own.extend(of_scanners_overlay(cluster));
     let (settings, spec) = (&cluster.settings, json!(cluster.spec));
     let of_limits = [redaction::warnings(settings), settings.limits.thinning_warnings()].concat();
     for warning in of_limits.into_iter().chain(settings.warnings()) {
@@ -102,7 +106,8 @@ pub(super) fn record(cluster: &mut Cluster, candidates: &[Candidate]) {
 /// The fields that differ from their defaults, and that another field makes unused.
 fn switched_off(cluster: &Cluster) -> Vec<Problem> {
     let (spec, limits) = (&cluster.spec, &cluster.settings.limits);
-    let defaults = json!(serde_json::from_value::<TracingClusterSpec>(json!({"storage": spec.storage})).ok());
+    let least = json!({"storage": spec.storage, "scanners": {"serviceAccount": {}}});
+    let defaults = json!(serde_json::from_value::<TracingClusterSpec>(least).ok());
     let (written, mut problems) = (json!(spec), Vec::<Problem>::new());
     let mut add = |section: &str, switch: &str, unused: &Unused, why: &str| {
         for (key, value) in at(&written, section).as_object().into_iter().flatten() {
@@ -128,6 +133,16 @@ fn switched_off(cluster: &Cluster) -> Vec<Problem> {
     if spec.autoscaling.mode != AutoscalingMode::Operator {
         let why = "unless the mode is Operator";
         add("autoscaling.scaleUp", "", &Except(&["maxStep"]), why);
+    }
+    if spec.scanners.is_some()
+        && spec
+            .autoscaling
+            .targets
+            .as_ref()
+            .is_some_and(|own| own.query_queue_depth.is_some())
+    {
+        let why = "with spec.scanners, because queries add scanners instead of nodes";
+        add("autoscaling.targets", "", &Only(&["queryQueueDepth"]), why);
     }
     if spec.auth.access_mode() == AccessMode::Open {
         add("auth.access", "mode", &All, "while mode is Open");
@@ -164,6 +179,19 @@ fn switched_off(cluster: &Cluster) -> Vec<Problem> {
         add("retention", "", &Only(&["keepPercent"]), "without thinAfter");
     }
     problems
+}
+
+/// The parts of the scanners' pod template that belong to the operator.
+fn of_scanners_overlay(cluster: &Cluster) -> impl Iterator<Item = Problem> {
+    let pool = cluster.scanners.as_deref();
+    let ignored = pool.map(|pool| scanners::template(cluster, pool, &Release::of(cluster)).1);
+    let problem = |path| {
+        Problem::new(
+            format!("spec.scanners.podTemplate.{path}"),
+            "belongs to the operator, and is ignored",
+        )
+    };
+    ignored.unwrap_or_default().0.into_iter().map(problem)
 }
 
 fn at<'a>(tree: &'a Value, path: &str) -> &'a Value {

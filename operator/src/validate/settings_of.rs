@@ -51,6 +51,8 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ("storage.gcs", "write spec.storage.gcs"),
     ("storage.azure", "write spec.storage.azure"),
     ("storage.filesystem", "write spec.storage"),
+    ("scanners.certificate_name", "the name is the operator's"),
+    ("scanners.cores_max", "write spec.scanners.maxReplicas"),
     ("backup", "write spec.backup"),
     ("incidents", "write spec.incidents"),
     ("links", "write spec.links and spec.grafana"),

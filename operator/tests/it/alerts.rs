@@ -30,7 +30,7 @@ fn objects_of_kind(kind: &str) -> Vec<Value> {
     // Enable every feature that adds alerts.
     let more = "  auth: {access: {mode: Required}}\n  spanMetrics: {remoteWrite: [{name: main, url: 'http://a/w'}]}\n";
     let backup = "  backup: {storage: {type: S3, s3: {bucket: safe}}, maxAge: 2h}\n";
-    let input = input(&format!("{minimal}{more}{backup}"));
+    let input = input(&format!("{minimal}{more}{backup}  scanners: {{}}\n"));
     let mut given = input.given.clone();
     given.served = vivace_operator::objects::DiscoveredKinds(vivace_operator::objects::DiscoveredKinds::ALL.into());
     let objects = build(&validated(&input), &given).foreign;
@@ -169,6 +169,7 @@ fn every_queried_metric_exists() {
         "conditions": [{"type": "Ready", "status": "True", "reason": "", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}],
         "operation": {"kind": "Upgrade"},
         "ring": {},
+        "scanners": {},
         "certificates": [{"name": "peer", "notAfter": "2027-01-01T00:00:00Z"}],
         "rollouts": [{"namespace": "shop", "workload": "cart", "verdict": "Fail"}],
     });
@@ -238,6 +239,7 @@ async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
         "certificate_ends",
         "runs_fail",
         "not_leading",
+        "no_scanners",
     ] {
         let (mut operator, counters) = (Operator::new().await, Counters::default());
         operator.reconcile().await;
@@ -258,6 +260,11 @@ async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
                 let placement = &mut observed.external_state.placement;
                 placement.zones = observed.pods.keys().map(|pod| (pod.clone(), "a".to_owned())).collect();
                 placement.machine_zones = if state == "single_zone" { 1 } else { 2 };
+            }
+            "no_scanners" => {
+                operator.cluster = validated(&input(include_str!("../../testdata/objects/scanners.yaml")));
+                let views = observed.nodes.values_mut().filter_map(|node| node.view.as_mut());
+                views.for_each(|view| view.format = 5);
             }
             "runs_fail" => counters.failures.store(1, std::sync::atomic::Ordering::Relaxed),
             _ => {}
@@ -280,6 +287,7 @@ async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
             "\"Stalled\"",
             "\"QuorumHealthy\"",
             "\"ZoneRedundant\"",
+            "\"ScannersReady\"",
             "_pods{",
             "_expiry_",
             "_errors_total",

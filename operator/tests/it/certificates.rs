@@ -79,7 +79,7 @@ pub(crate) fn part(secret: &Secret, key: &str) -> String {
 }
 
 /// Whether a node with the Secret `one` trusts a node with `other`.
-fn trusts(one: &Secret, other: &Secret) -> bool {
+pub(crate) fn trusts(one: &Secret, other: &Secret) -> bool {
     const END: &str = "-----END CERTIFICATE-----\n";
     let signed_by = &other.annotations()["tracing.vivace.dev/signed-by"];
     let bundle = part(one, "ca.crt");

@@ -14,6 +14,7 @@ mod faults;
 mod invariants;
 mod observation;
 mod progress;
+mod scanners;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +45,8 @@ pub(crate) enum Violation {
     WriteAfterConvergence,
     /// A rotation step ran before every node trusted, or presented, the new certificate.
     TrustBroken,
+    /// Scanners were started while a node could have taken them for nodes.
+    ScannersTooEarly,
 }
 
 #[derive(Debug, Clone)]
@@ -213,6 +216,9 @@ pub(crate) struct FakeCluster {
     pub(crate) shared_machine: Option<SharedMachine>,
     /// The claim template with which StatefulSets are created.
     pub(crate) claim_template: ClaimTemplate,
+    /// The newest feature level that the nodes know.
+    pub(crate) formats: u32,
+    pub(crate) pool: scanners::Pool,
     certificates: Certificates,
     /// The user has requested a CA rotation.
     is_rotation_requested: bool,
@@ -249,6 +255,8 @@ impl FakeCluster {
             is_hibernated: false,
             shared_machine: None,
             claim_template: ClaimTemplate::default(),
+            formats: 1,
+            pool: scanners::Pool::default(),
             certificates: Certificates::default(),
             is_rotation_requested: false,
             ring: Ring::default(),

@@ -25,7 +25,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("objects", "cluster ledger names token"),
     ("admin", "names objects token"),
     ("grafana_client", "api cluster objects"),
-    ("context", "cluster objects"),
+    ("scan_demand", "admin"),
+    ("context", "cluster objects scan_demand"),
     ("metrics", "context"),
     // The steps, in the order in which they run.
     ("observe", "admin api cluster context grafana_client ledger names objects ownership quantity refusal token version x509"),
@@ -38,9 +39,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("deletion", "api apply cluster grafana_client names objects observe ownership refusal status validate version"),
     ("orphans", "api apply context observe parsed status"),
     ("storage_move", "apply cluster objects observe ownership plan refusal"),
-    ("controller", "api apply cluster context deletion name_conflicts observe orphans ownership parsed plan refusal status storage_move token validate"),
+    ("controller", "admin api apply cluster context deletion name_conflicts observe orphans ownership parsed plan refusal scan_demand status storage_move token validate"),
     ("watching", "context controller names objects observe orphans parsed refusal"),
-    ("preview", "cluster ledger names observe plan token validate version"),
+    ("preview", "cluster ledger names objects observe plan token validate version"),
     ("plugin", "api cluster ledger names objects observe preview refusal"),
 ];
 

@@ -54,6 +54,7 @@ fn the_fields_of_a_section_that_is_switched_off_are_named_and_change_no_object()
             "exposure: {service: {loadBalancerClass: a}}",
         ),
         ("autoscaling.maxReplicas", "autoscaling: {maxReplicas: 6}"),
+        ("scanners.minReplicas", "scanners: {mode: External, minReplicas: 2}"),
         (
             "autoscaling.scaleUp.cooldown",
             "autoscaling: {mode: External, scaleUp: {cooldown: 1m, maxStep: 2}}",

@@ -307,6 +307,7 @@ impl Kubernetes {
             served: RwLock::default(),
             nodes: standalone::client(TIMEOUT).unwrap(),
             counters: Counters::default(),
+            demand_probes: Default::default(),
             stores: Default::default(),
         };
         Self {

@@ -42,6 +42,7 @@ mod recreated;
 mod refusals;
 mod reverts;
 mod rollouts;
+mod scanners;
 mod senders;
 mod sim;
 mod slips;

@@ -2,7 +2,7 @@
 //! beside it.
 //!
 //! The first comment of an input lists further inputs: `pods`, `served` (all or none), `sidecar`, ports of `receivers`,
-//! `client_ca`.
+//! `client_ca`, `scanners`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -18,6 +18,7 @@ use vivace_operator::cluster::tenants::Candidate;
 use vivace_operator::cluster::{Cluster, Environment, Lookups};
 use vivace_operator::objects::client_tls::ClientCa;
 use vivace_operator::objects::endpoint::StorePods;
+use vivace_operator::objects::scanners::{Release, ScannerInputs};
 use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
 use vivace_operator::validate::validate;
 
@@ -89,6 +90,15 @@ pub(crate) fn input(text: &str) -> Input {
                 given.receivers = ports.map(|port| (port, StorePods::Elsewhere)).collect();
             }
             Some(("client_ca", pem)) => given.client_ca = Some(ClientCa(Some(pem.to_owned()))),
+            Some(("scanners", replicas)) => {
+                let Environment {
+                    version,
+                    node_image: image,
+                    ..
+                } = environment();
+                let (replicas, release) = (replicas.parse().ok(), Release { version, image });
+                given.scanners = Some(ScannerInputs { replicas, release });
+            }
             Some(("sidecar", "yes")) => given.sidecars.labelled = [namespace.clone()].into(),
             _ => {}
         }
@@ -114,6 +124,7 @@ pub(crate) fn printed(objects: &Objects) -> String {
         disruption_budget,
         network_policy,
         stateful_sets,
+        scanners,
         ingress,
         foreign,
         pod_hashes: _,
@@ -151,6 +162,16 @@ pub(crate) fn printed(objects: &Objects) -> String {
     stateful_sets
         .iter()
         .for_each(|it| add("StatefulSet", serde_json::to_value(it).unwrap()));
+    if let Some(pool) = scanners {
+        pool.service_account
+            .iter()
+            .for_each(|it| add("ServiceAccount", json!(it)));
+        add("ConfigMap", json!(pool.config_map));
+        pool.network_policy
+            .iter()
+            .for_each(|it| add("NetworkPolicy", json!(it)));
+        add("Deployment", json!(pool.deployment));
+    }
     ingress
         .iter()
         .for_each(|it| add("Ingress", serde_json::to_value(it).unwrap()));
@@ -206,7 +227,12 @@ fn nodes_can_parse_their_settings() {
         let cluster = validated(&input);
         let objects = build(&cluster, &input.given);
         let file = &objects.config_maps[0].data.as_ref().unwrap()["node.yaml"];
-        assert_eq!(settings::parse(file).unwrap(), cluster.settings, "{name}");
+        // The plan decides about the section `scanners`.
+        let parsed = settings::NodeSettings {
+            scanners: Default::default(),
+            ..settings::parse(file).unwrap()
+        };
+        assert_eq!(parsed, cluster.settings, "{name}");
     }
 }
 

@@ -55,6 +55,10 @@ const MORE: &[&str] = &[
     "{auth: {access: {mode: Observe}}, exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.1.0.0/16]}}}",
     "{version: 0.6.0, links: [{name: a, url: 'https://a'}], \
      backup: {storage: {type: S3, s3: {bucket: safe}, role: {arn: 'arn:a'}}}}",
+    "{tls: {mode: Secret, secretRef: {name: a}}, scanners: {tlsSecretRef: {name: b}, serviceAccount: {name: a}, \
+     credentials: {secretRef: {name: a}}}}",
+    "{storage: {type: GCS, s3: null, gcs: {bucket: traces}}, scanners: {credentials: {mode: WorkloadIdentity}}}",
+    "{storage: {type: Azure, s3: null, azure: {account: acme, container: traces}}, scanners: {credentials: {mode: NodeIdentity}}}",
     "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
     "{backup: {storage: {type: GCS, gcs: {bucket: safe}, credentials: {secretRef: {name: a}}}}}",
     "{backup: {storage: {type: Azure, azure: {account: safe, container: safe}, credentials: {secretRef: {name: a}}}}}",

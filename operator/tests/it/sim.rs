@@ -11,11 +11,13 @@ mod edits;
 mod moves;
 mod recovery;
 mod replacements;
+mod scanners;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crds::TracingCluster;
+use crds::cluster::scanners::Scanners;
 use crds::cluster::status::{Operation, OperationKind};
 use crds::cluster::storage::Recovery;
 use vivace_operator::admin::MemberState;
@@ -46,6 +48,8 @@ enum SeededBug {
     LostAtOnce,
     /// Every node counts as healthy, and every shard as fully replicated.
     AllHealthy,
+    /// The newest feature level counts as enabled.
+    FinalizedAtOnce,
 }
 
 /// A seeded pseudo-random generator.
@@ -86,6 +90,7 @@ struct DesiredState {
     annotations: BTreeMap<String, String>,
     is_hibernated: bool,
     recovery: Recovery,
+    scanners: Option<Scanners>,
 }
 
 impl DesiredState {
@@ -100,6 +105,7 @@ impl DesiredState {
         let mut cluster: TracingCluster = crate::test_yaml::parse(&text);
         cluster.metadata.annotations = Some(self.annotations.clone());
         cluster.spec.hibernated = self.is_hibernated;
+        cluster.spec.scanners = self.scanners.clone().map(Box::new);
         cluster.spec.storage.recovery = self.recovery;
         cluster.spec.persistence.storage_class_name.clone_from(&self.class);
         let saved = SavedState {
@@ -161,6 +167,7 @@ impl Run {
             annotations: BTreeMap::new(),
             is_hibernated: false,
             recovery: Recovery::Manual,
+            scanners: None,
         };
         Self {
             cluster: None,
@@ -289,6 +296,10 @@ impl Run {
                     }
                 }
             }
+            Some(SeededBug::FinalizedAtOnce) => {
+                let views = observed.nodes.values_mut().filter_map(|node| node.view.as_mut());
+                views.for_each(|view| view.format = 5);
+            }
             Some(SeededBug::SizeFromPods | SeededBug::NoVersionCheck) | None => {}
         }
         observed
@@ -330,6 +341,8 @@ impl Run {
             }
         }
 
+        let pool = vivace_operator::plan::scanners::decide(&cluster, &observed);
+        is_written |= self.fake.apply_pool(pool.and_then(|pool| pool.inputs.ok()));
         self.fake.grow_claims(&cluster, &observed);
         let Decision { saved, action, .. } = decide(&cluster, &observed, &hashes);
         let is_saved = saved == observed.saved;

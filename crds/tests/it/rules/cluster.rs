@@ -553,4 +553,84 @@ pub(super) const CLUSTER: &[Case] = &[
         "{clientTls: {mode: SelfSigned}, auth: {access: {mode: Required}}, exposure: {route: {enabled: true, queryHost: a.example}}}",
         "{clientTls: {mode: OpenShift}, auth: {access: {mode: Required}}, exposure: {route: {enabled: true, queryHost: a.example}}}",
     ),
+    created(
+        "spec.scanners.maxReplicas: must be at least",
+        "{scanners: {minReplicas: 4}}",
+        "{scanners: {minReplicas: 5}}",
+    ),
+    created(
+        "spec.scanners.serviceAccount.name: name the account",
+        "{scanners: {serviceAccount: {create: false, name: reader}}}",
+        "{scanners: {serviceAccount: {create: false}}}",
+    ),
+    created(
+        "spec.scanners: scanners read blocks",
+        "{size: demo, scanners: {}}",
+        "{size: demo, storage: {type: Filesystem}, scanners: {}}",
+    ),
+    created(
+        "spec.scanners: nodes and scanners connect",
+        "{size: demo, tls: {mode: Disabled}}",
+        "{size: demo, tls: {mode: Disabled}, scanners: {}}",
+    ),
+    created(
+        "spec.scanners.tlsSecretRef: goes with",
+        "{tls: {mode: Secret, secretRef: {name: nodes}}, scanners: {tlsSecretRef: {name: scanners}}}",
+        "{tls: {mode: Secret, secretRef: {name: nodes}}, scanners: {}}",
+    ),
+    created(
+        "spec.scanners.tlsSecretRef: goes with",
+        "{scanners: {}}",
+        "{scanners: {tlsSecretRef: {name: scanners}}}",
+    ),
+    created(
+        "spec.scanners.tlsSecretRef: must not be",
+        "{tls: {mode: Secret, secretRef: {name: nodes}}, scanners: {tlsSecretRef: {name: scanners}}}",
+        "{tls: {mode: Secret, secretRef: {name: nodes}}, scanners: {tlsSecretRef: {name: nodes}}}",
+    ),
+    created(
+        "spec.scanners.credentials.secretRef: credentials.mode Static needs",
+        "{scanners: {credentials: {secretRef: {name: read}}}}",
+        "{scanners: {credentials: {}}}",
+    ),
+    created(
+        "spec.scanners.credentials.secretRef: a Secret goes",
+        "{scanners: {credentials: {mode: NodeIdentity}}}",
+        "{scanners: {credentials: {mode: NodeIdentity, secretRef: {name: read}}}}",
+    ),
+    created(
+        "spec.scanners.credentials.secretKeys: the keys",
+        "{scanners: {credentials: {secretRef: {name: read}, secretKeys: {accessKeyId: id}}}}",
+        "{scanners: {credentials: {mode: NodeIdentity, secretKeys: {accessKeyId: id}}}}",
+    ),
+    created(
+        "spec.scanners.credentials.roleArn: goes with",
+        "{scanners: {credentials: {mode: WorkloadIdentity, roleArn: 'arn:aws:iam::1:role/read'}}}",
+        "{storage: {type: GCS, gcs: {bucket: traces}, credentials: {mode: NodeIdentity}}, scanners: {credentials: {mode: WorkloadIdentity, roleArn: 'arn:aws:iam::1:role/read'}}}",
+    ),
+    created(
+        "spec.scanners.credentials.azureClientId: goes with",
+        "{storage: {type: Azure, azure: {account: acme, container: traces}, credentials: {mode: NodeIdentity}}, scanners: {credentials: {mode: NodeIdentity, azureClientId: 01234567-89ab-cdef-0123-456789abcdef}}}",
+        "{scanners: {credentials: {mode: NodeIdentity, azureClientId: 01234567-89ab-cdef-0123-456789abcdef}}}",
+    ),
+    created(
+        "spec.scanners.credentials.gcpServiceAccount: goes with",
+        "{storage: {type: GCS, gcs: {bucket: traces}, credentials: {mode: NodeIdentity}}, scanners: {credentials: {mode: WorkloadIdentity, gcpServiceAccount: a@b}}}",
+        "{storage: {type: GCS, gcs: {bucket: traces}, credentials: {mode: NodeIdentity}}, scanners: {credentials: {mode: NodeIdentity, gcpServiceAccount: a@b}}}",
+    ),
+    created(
+        "spec.scanners.credentials.roleArn: with S3",
+        "{storage: {type: GCS, gcs: {bucket: traces}, credentials: {mode: NodeIdentity}}, scanners: {credentials: {mode: WorkloadIdentity}}}",
+        "{scanners: {credentials: {mode: WorkloadIdentity}}}",
+    ),
+    created(
+        "spec.scanners.credentials.azureClientId: with Azure",
+        "{storage: {type: Azure, azure: {account: acme, container: traces}, credentials: {mode: NodeIdentity}}, scanners: {credentials: {mode: WorkloadIdentity, azureClientId: 01234567-89ab-cdef-0123-456789abcdef}}}",
+        "{storage: {type: Azure, azure: {account: acme, container: traces}, credentials: {mode: NodeIdentity}}, scanners: {credentials: {mode: WorkloadIdentity}}}",
+    ),
+    created(
+        "spec.scanners.credentials.mode: PodIdentity",
+        "{scanners: {credentials: {mode: PodIdentity}}}",
+        "{storage: {type: GCS, gcs: {bucket: traces}, credentials: {mode: NodeIdentity}}, scanners: {credentials: {mode: PodIdentity}}}",
+    ),
 ];

@@ -26,7 +26,7 @@ const MAY_BE_ZERO: [&str; 4] = [
     "tracingclusters.ring.worst.id",
 ];
 /// These need nodes of the last release, or real volumes: `scenarios::upgrade` and `scenarios::reverts` check them.
-const SET_ELSEWHERE: [&str; 9] = [
+const SET_ELSEWHERE: [&str; 15] = [
     "tracingclusters.shards",
     "tracingclusters.storage.folder",
     "tracingclusters.storage.copiedAt",
@@ -38,6 +38,13 @@ const SET_ELSEWHERE: [&str; 9] = [
     "tracingclusters.backup.lastSuccess",
     "tracingclusters.backup.lastRepair",
     "tracingclusters.backup.restoredPercent",
+    // These need a storm of queries: `scenarios::scanners`.
+    "tracingclusters.scanners.desiredReplicas",
+    "tracingclusters.scanners.readyReplicas",
+    "tracingclusters.scanners.reason",
+    "tracingclusters.scanners.recommendations.at",
+    "tracingclusters.scanners.recommendations.low",
+    "tracingclusters.scanners.recommendations.high",
 ];
 /// Kubernetes' own type, copied from the spec.
 const OPAQUE: &str = "tracingclusters.effective.resources";

@@ -23,7 +23,7 @@ const IMBALANCE_MAX: f64 = 1.3;
 const STORED_SPANS: &str = "{} | count_over_time() with(extrapolate=false)";
 
 /// Runs `vivace load` and returns its output.
-async fn load(arguments: &str) -> String {
+pub(super) async fn load(arguments: &str) -> String {
     let mut command = tokio::process::Command::new(vivace_bin().unwrap());
     command.arg("load").args(arguments.split(' ')).kill_on_drop(true);
     let output = command.output().await.unwrap();

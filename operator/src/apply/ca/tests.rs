@@ -103,6 +103,26 @@ fn node_certificates_verify_for_their_names_and_validity() {
 }
 
 #[test]
+fn a_scanners_certificate_is_for_a_client_with_a_name_of_its_own() {
+    let cluster = cluster("");
+    let leaf = new_scanner_leaf(&cluster, &new_ca(&cluster, None, at(0)).unwrap(), at(0)).unwrap();
+    let der = CertificateDer::from_pem_slice(part(&leaf, "tls.crt").as_bytes()).unwrap();
+    let (_, certificate) = x509_parser::parse_x509_certificate(&der).unwrap();
+    let usages = certificate.extended_key_usage().unwrap().unwrap().value;
+    assert!(usages.client_auth && !usages.server_auth);
+    let parsed = rustls::server::ParsedCertificate::try_from(&der).unwrap();
+    let peer_name = &cluster.settings.cluster.tls.as_ref().unwrap().peer_name;
+    for (name, wanted) in [("main-scanners.tracing.svc", true), (peer_name, false), (HOST, false)] {
+        let name = ServerName::try_from(name).unwrap();
+        assert_eq!(
+            rustls::client::verify_server_name(&parsed, &name).is_ok(),
+            wanted,
+            "{name:?}"
+        );
+    }
+}
+
+#[test]
 fn a_ca_is_due_when_it_is_old_or_its_rotation_is_requested() {
     let plain = cluster("");
     let ca = new_ca(&plain, None, at(0)).unwrap();
@@ -142,6 +162,7 @@ fn missing_or_expiring_certificates_are_issued() {
         let wanted = CertificateRenewal {
             creates_ca,
             leaf: wanted,
+            scanner: LeafAction::Keep,
         };
         assert_eq!(renewal(&cluster, secrets, at(day)), wanted, "{secrets:?} on day {day}");
     }

@@ -8,7 +8,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 const RECOMMENDATIONS_MAX: usize = 64;
 
 /// Records the current recommendation: `low` for scale-ups, `high` for scale-downs.
-pub(super) fn record(history: &mut Vec<Recommendation>, low: u64, high: u64, now: Timestamp, window: SignedDuration) {
+pub(in crate::plan) fn record(
+    history: &mut Vec<Recommendation>,
+    low: u64,
+    high: u64,
+    now: Timestamp,
+    window: SignedDuration,
+) {
     let [low, high] = [low, high].map(|nodes| i32::try_from(nodes).unwrap_or(i32::MAX));
     if history.last().is_none_or(|last| (last.low, last.high) != (low, high)) {
         let at = Some(Time(now));
@@ -28,7 +34,7 @@ pub(super) fn record(history: &mut Vec<Recommendation>, low: u64, high: u64, now
 }
 
 /// The lowest and the highest recommendation in effect at any time in the window; `None` if the history is shorter.
-pub(super) fn range(history: &[Recommendation], now: Timestamp, window: SignedDuration) -> Option<(u64, u64)> {
+pub(in crate::plan) fn range(history: &[Recommendation], now: Timestamp, window: SignedDuration) -> Option<(u64, u64)> {
     let is_before = |entry: &Recommendation| entry.at.as_ref().is_some_and(|at| now.duration_since(at.0) >= window);
     let within = &history[history.iter().rposition(is_before)?..];
     let low = within.iter().map(|entry| entry.low).min()?;

@@ -71,9 +71,12 @@ impl Load {
     pub(super) fn measure(view: &ClusterView<'_>, nodes: u64) -> Self {
         let cluster = view.cluster;
         let reported = view.slots().iter().filter_map(|slot| view.node(&slot.pod)?.signals);
-        let fresh: Vec<Signals> = reported
+        let mut fresh: Vec<Signals> = reported
             .filter(|signals| signals.age_seconds <= FRESH_SECONDS)
             .collect();
+        if view.has_scanners() {
+            leave_out_queries(&mut fresh);
+        }
         let reporting = fresh.len() as u64;
         let total = |of: fn(&Signals) -> u64| fresh.iter().map(of).sum::<u64>() * nodes / reporting.max(1);
         let targets = cluster.spec.autoscaling.targets.clone().unwrap_or_else(Targets::usual);
@@ -130,6 +133,20 @@ impl Load {
             }
         };
         self.signals.iter().map(status).collect()
+    }
+}
+
+/// Reduces each node's signals to the load that spans cause.
+fn leave_out_queries(nodes: &mut [Signals]) {
+    // Nodes without live spans run their queries in the foreground.
+    let is_receiving = nodes.iter().any(|node| node.ingest_requests_per_second > 0);
+    for node in nodes {
+        if !is_receiving {
+            node.foreground_cpu_millis = 0;
+        }
+        node.cpu_millis = node.foreground_cpu_millis + node.job_cpu_millis;
+        node.memory_bytes = node.memory_bytes.saturating_sub(node.query_memory_bytes);
+        node.query_queue = 0;
     }
 }
 

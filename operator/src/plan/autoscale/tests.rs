@@ -1,6 +1,7 @@
 //! Tests of the autoscaler's node count under a load that changes over time.
 
 use crds::TracingCluster;
+use crds::cluster::scanners::Scanners;
 use crds::cluster::status::SignalStatus;
 use jiff::Timestamp;
 
@@ -19,10 +20,15 @@ fn decide(cluster: &Cluster, observed: &Observed) -> Option<Scaling> {
 }
 
 fn cluster() -> Cluster {
+    cluster_with(None)
+}
+
+fn cluster_with(scanners: Option<Box<Scanners>>) -> Cluster {
     let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {autoscaling: {mode: Operator, \
                 minReplicas: 3, maxReplicas: 9, targets: {ingestBytesPerSecond: '1000'}}, storage: {type: S3, s3: {bucket: traces}, \
                 credentials: {mode: NodeIdentity}}}}";
-    let resource: TracingCluster = crate::test_yaml::parse(text);
+    let mut resource: TracingCluster = crate::test_yaml::parse(text);
+    resource.spec.scanners = scanners;
     let environment = Environment {
         version: "0.6.0".to_owned(),
         node_image: "vivace:0.6.0".to_owned(),
@@ -160,7 +166,12 @@ fn the_autoscaler_follows_the_load_up_and_later_down() {
 
 /// The nodes that four nodes need, each with these signals, a request of one CPU, 2 GiB and the default targets.
 fn needed_by_four(signals: Signals) -> u64 {
+    needed_by_four_at(5, cluster(), signals)
+}
+
+fn needed_by_four_at(feature_level: u32, cluster: Cluster, signals: Signals) -> u64 {
     let mut scenario = Scenario {
+        cluster,
         pods: 4,
         ..Scenario::new()
     };
@@ -170,6 +181,9 @@ fn needed_by_four(signals: Signals) -> u64 {
         .nodes
         .values_mut()
         .for_each(|node| node.signals = Some(signals));
+    observed.saved.bootstrapped = true;
+    let rings = observed.nodes.values_mut().filter_map(|node| node.view.as_mut());
+    rings.for_each(|ring| ring.format = feature_level);
     let hashes = Hashes::new();
     Load::measure(&ClusterView::new(&scenario.cluster, &observed, &hashes), 4).needed_nodes()
 }
@@ -190,6 +204,46 @@ fn only_the_cpu_of_small_batches_is_expected_to_shrink_with_the_cluster() {
             ..Signals::default()
         };
         assert_eq!(needed_by_four(signals), needed, "{what}");
+    }
+}
+
+#[test]
+fn with_a_running_pool_only_the_load_of_spans_adds_nodes() {
+    let receiving = Signals {
+        ingest_bytes_per_second: 4_000_000,
+        ingest_requests_per_second: 1,
+        ..Signals::default()
+    };
+    let cpu = |foreground_cpu_millis, job_cpu_millis, base| Signals {
+        cpu_millis: 1_300,
+        foreground_cpu_millis,
+        job_cpu_millis,
+        ..base
+    };
+    let memory = |query_memory_bytes| Signals {
+        memory_bytes: 1_800 << 20,
+        query_memory_bytes,
+        ..receiving
+    };
+    let queue = Signals {
+        query_queue: 90,
+        ..receiving
+    };
+    for (what, signals, adds_nodes) in [
+        ("scans", cpu(100, 100, receiving), false),
+        ("scans without spans", cpu(1_300, 0, Signals::default()), false),
+        ("waiting queries", queue, false),
+        ("the memory of queries", memory(900 << 20), false),
+        ("receiving", cpu(1_300, 0, receiving), true),
+        ("merges", cpu(400, 900, receiving), true),
+        ("the memory of spans", memory(0), true),
+    ] {
+        let with_pool = |level| needed_by_four_at(level, cluster_with(Some(Box::default())), signals);
+        assert_eq!(with_pool(5) > 4, adds_nodes, "{what}");
+        assert!(
+            with_pool(4) > 4 && needed_by_four(signals) > 4,
+            "{what}, without a running pool"
+        );
     }
 }
 

@@ -116,6 +116,8 @@ impl FakeCluster {
             pods: pods.collect(),
             claims: claims.collect(),
             nodes: nodes.collect(),
+            feature_level: Some(self.ring.format),
+            scanners: Box::new(self.pool.observe()),
             expandable: Some(true),
             certificates: CertificateState {
                 is_ca_due: self.is_rotation_requested,
@@ -149,7 +151,8 @@ impl FakeCluster {
             raft_id: disk.raft_id.filter(|id| self.member(*id).is_some()),
             ready: self.is_ready(pod),
             drain: disk.drain,
-            formats: 1,
+            formats: self.formats,
+            scanners: Some(self.pool.view()),
             storage: match self.has_bucket(pod) {
                 true => StorageView::Usable { used_bytes: None },
                 false => StorageView::Unusable {
