@@ -55,15 +55,14 @@ const MORE: &[&str] = &[
     "{auth: {access: {mode: Observe}}, exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.1.0.0/16]}}}",
     "{version: 0.6.0, links: [{name: a, url: 'https://a'}], \
      backup: {storage: {type: S3, s3: {bucket: safe}, role: {arn: 'arn:a'}}}}",
-    "{tls: {mode: Secret, secretRef: {name: a}}, scanners: {tlsSecretRef: {name: b}, serviceAccount: {name: a}, \
-     credentials: {secretRef: {name: a}}}}",
     "{storage: {type: GCS, s3: null, gcs: {bucket: traces}}, scanners: {credentials: {mode: WorkloadIdentity}}}",
     "{storage: {type: Azure, s3: null, azure: {account: acme, container: traces}}, scanners: {credentials: {mode: NodeIdentity}}}",
     "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
     "{backup: {storage: {type: GCS, gcs: {bucket: safe}, credentials: {secretRef: {name: a}}}}}",
     "{backup: {storage: {type: Azure, azure: {account: safe, container: safe}, credentials: {secretRef: {name: a}}}}}",
     "{replicas: 5, tls: {mode: Secret, secretRef: {name: a}}, clientTls: {mode: Secret, secretRef: {name: a}}, \
-     spanMetrics: {remoteWrite: [{name: a, url: 'http://a'}]}}",
+     spanMetrics: {remoteWrite: [{name: a, url: 'http://a'}]}, scanners: {tlsSecretRef: {name: b}, serviceAccount: {name: a}, \
+     credentials: {secretRef: {name: a}, secretKeys: {sessionToken: a}}}}",
     "{clientTls: {mode: CertManager, issuerRef: {name: a}, clientCaRef: {name: a}}, grafana: {api: [{url: 'http://a', tokenSecretRef: {name: a}}]}, \
      auth: {access: {mode: Required, grants: [{name: a, roles: [Write], certificate: {uri: 'spiffe://a'}}]}}}",
     "{auth: {mode: Header, access: {mode: Required, issuers: [{name: a, issuer: 'https://a', audiences: [a]}, \
