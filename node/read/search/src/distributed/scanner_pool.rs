@@ -29,6 +29,10 @@ use self::demand::Demand;
 pub(crate) const TURNS: usize = 2;
 /// A scanner that has work and answers none of it for this long has stalled. A scan is sized for a twentieth of this.
 const STALL: Duration = Duration::from_secs(5);
+/// Row groups for each core in a query's first scan at a scanner, whose speed is not known yet.
+const FIRST_GROUPS: usize = 8;
+/// A scan has at most the row groups that its scanner has lately answered in this time, so a slow one does not seem to stall.
+const PACE: Duration = Duration::from_millis(1_500);
 /// How long a stalled scanner gets no scans.
 const REST: Duration = Duration::from_secs(30);
 /// How long a query sends nothing to a scanner after its first failure. Each further failure quadruples the time.
@@ -175,6 +179,8 @@ struct UseState {
     backlog_nanos: u64,
     /// The longest that a scanner has taken to answer.
     slowest: Option<Duration>,
+    /// By scanner: the most row groups of its next scan.
+    groups_max: HashMap<u64, usize>,
     /// By scanner: the end of its pause after a failure, and the length of that pause.
     pauses: HashMap<u64, (Instant, Duration)>,
 }
@@ -220,8 +226,18 @@ impl PoolUse {
         scanners
     }
 
-    pub(crate) fn note_answer(&self, took: Duration) {
+    /// The most row groups of the next scan at `scanner`. It follows the wall time of its answers, which the CPU time of a span
+    /// does not predict if the scanner is throttled, busy or waiting for the bucket.
+    pub(crate) fn groups_max(&self, scanner: &Scanner) -> usize {
+        let known = self.state.lock().groups_max.get(&scanner.id).copied();
+        known.unwrap_or(FIRST_GROUPS * scanner.cores)
+    }
+
+    pub(crate) fn note_answer(&self, scanner: &Scanner, groups: usize, took: Duration) {
+        let at_pace = (groups as f64 * PACE.div_duration_f64(took)) as usize;
+        let next = at_pace.min(self.groups_max(scanner).saturating_mul(4));
         let mut state = self.state.lock();
+        state.groups_max.insert(scanner.id, next.max(scanner.cores));
         state.slowest = state.slowest.max(Some(took));
     }
 

@@ -39,6 +39,8 @@ enum Behaviour {
     /// Answers its first scan only.
     Dies,
     Stalls,
+    /// Needs 600 ms for a row group, and runs one scan at a time.
+    Crawls,
     /// Answers with bytes that are no response.
     Garbles,
 }
@@ -88,7 +90,9 @@ impl TestPool {
             };
             let (orders, row_groups) = (Arc::clone(&this.orders), Arc::clone(&this.row_groups));
             let (own_orders, running) = (AtomicUsize::new(0), Arc::downgrade(&this.running));
-            let transport = move |order| {
+            let core = Arc::new(tokio::sync::Mutex::new(()));
+            let transport = move |order: Order| {
+                let (core, groups) = (Arc::clone(&core), row_groups_of(&order));
                 orders.fetch_add(1, Ordering::Relaxed);
                 let is_first = own_orders.fetch_add(1, Ordering::Relaxed) == 0;
                 let (scanning, running) = (scan(order, context.clone(), Arc::clone(&row_groups)), running.upgrade());
@@ -99,6 +103,11 @@ impl TestPool {
                         Behaviour::Dies if is_first => scanning.await,
                         Behaviour::Dies | Behaviour::Fails => None,
                         Behaviour::Stalls => std::future::pending().await,
+                        Behaviour::Crawls => {
+                            let _core = core.lock().await;
+                            tokio::time::sleep(Duration::from_millis(600) * groups).await;
+                            scanning.await
+                        }
                         Behaviour::Garbles => Some(Bytes::from_static(b"no response")),
                     }
                 }
@@ -113,6 +122,13 @@ impl TestPool {
     fn helpers(&self, rules: PoolRules) -> Option<Arc<dyn RemoteScanners>> {
         Some(Arc::new(OnlyScanners(PoolUse::new(Arc::clone(&self.pool), rules))))
     }
+}
+
+fn row_groups_of(order: &Order) -> u32 {
+    let Ok(ScanRequest::RowGroups(_, source)) = ScanRequest::decode(&order.scan) else {
+        panic!("not a scan of row groups")
+    };
+    source.groups.iter().map(|(_, groups)| groups.len() as u32).sum()
 }
 
 /// Scans with nothing but the order and the bucket.
@@ -253,6 +269,16 @@ async fn the_jobs_of_a_stalled_scanner_go_to_another_or_else_to_the_node() {
         assert_eq!(pool.row_groups.load(Ordering::Relaxed), on_scanners, "{behaviours:?}");
         assert_eq!(Arc::strong_count(&pool.running), 1, "no scan outlives its query");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_scanner_gets_small_scans_and_does_not_count_as_stalled() {
+    let mut fixture = twenty_blocks().await;
+    let expected = answer(&fixture, 2, 0).await;
+    let pool = TestPool::of(&[Behaviour::Crawls], &fixture);
+    fixture.scanners = pool.helpers(EAGER);
+    assert_eq!(answer(&fixture, 2, 1).await, expected);
+    assert_eq!(pool.row_groups.load(Ordering::Relaxed), 20);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -204,6 +204,7 @@ impl Dispatch<'_> {
     /// Claims the scanner's next jobs. Empty if none is pending, or if the scanner has failed while this attempt waited.
     fn take(&self, scanner: &Scanner) -> Vec<usize> {
         let (scanners, jobs) = (self.pool.scanners(), &self.shared.jobs);
+        let groups_max = self.pool.groups_max(scanner).min(GROUPS_MAX);
         let (span_nanos, state) = (self.pool.span_nanos(), &mut *self.shared.state.lock());
         if state.failure.is_some() || scanners.iter().all(|other| other.id != scanner.id) {
             return Vec::new();
@@ -234,7 +235,7 @@ impl Dispatch<'_> {
         };
         let (mut taken, mut blocks, mut nanos) = (Vec::new(), BTreeSet::new(), 0.0);
         for (at, block, _) in pending.into_iter().filter(|(.., home)| *home == owner) {
-            let is_full = taken.len() >= share.min(GROUPS_MAX) || nanos >= SCAN_NANOS * scanner.cores as f64;
+            let is_full = taken.len() >= share.min(groups_max) || nanos >= SCAN_NANOS * scanner.cores as f64;
             if is_full && taken.len() >= scanner.cores {
                 break;
             }
@@ -335,7 +336,7 @@ impl Dispatch<'_> {
                 biased;
                 answer = &mut response => {
                     let Some(answer) = answer else { return RemoteOutcome::Failed };
-                    self.pool.note_answer(sent.elapsed());
+                    self.pool.note_answer(scanner, taken.len(), sent.elapsed());
                     return RemoteOutcome::Responded(answer);
                 }
                 Some(()) = timeout => return RemoteOutcome::Failed,
