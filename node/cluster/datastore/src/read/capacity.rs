@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use query::budget::ScanLimits;
 
-/// What a core scans in half a minute when it computes percentiles by route. The other half is left for other queries, for a cold
-/// bucket, and for scanners that have yet to start.
+/// At most a third of what a core scans in a minute. The rest is left for other queries, for a cold bucket, and for scanners that
+/// have yet to start.
 const BYTES_PER_CORE_MINUTE: f64 = (1_u64 << 30) as f64;
 const SPANS_PER_CORE_MINUTE: f64 = 1e9;
 
