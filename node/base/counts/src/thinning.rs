@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
 use crate::{Breakdown, Counts, Details, HOUR_MINUTES, Key, Service, Subject, Table, Tally, Text};
 
@@ -22,6 +22,24 @@ impl<'a> KnownTexts<'a> {
             }
         }
         Self(known)
+    }
+
+    /// Adds the errors of a former grouping that only mask more of a `remaining` error, and so tell nothing that it does not.
+    fn add_former_errors(&mut self, former: &'a Table, remaining: &Table) {
+        let texts = |key: &Key| key.subject.as_ref().map(|subject| Text::clone(&subject.text));
+        let mut of_services = HashMap::<&Service, HashSet<Text>>::new();
+        for key in remaining.keys() {
+            of_services.entry(&key.service).or_default().extend(texts(key));
+        }
+        for key in former.keys() {
+            let Some(text) = texts(key).filter(|text| !self.has(&key.service, text)) else {
+                continue;
+            };
+            let mut kept = of_services.get(&key.service).into_iter().flatten();
+            if kept.any(|kept| fingerprint::is_masked_form(&text, kept)) {
+                self.0.insert((&key.service, text));
+            }
+        }
     }
 
     fn has(&self, service: &Service, text: &Text) -> bool {
@@ -64,9 +82,13 @@ impl Counts {
             self[breakdown] = hours.regroup(|key| Some(known.without_others(key)));
         }
         for breakdown in [Breakdown::Errors, Breakdown::Statements] {
-            let known = KnownTexts::of(remaining, &[breakdown, Breakdown::Operations, Breakdown::Pods]);
-            let resolution = self[breakdown].resolution_minutes().max(HOUR_MINUTES);
-            let mut table = with_tallies(&self[breakdown], |key, tally| {
+            let all = std::mem::take(&mut self[breakdown]);
+            let mut known = KnownTexts::of(remaining, &[breakdown, Breakdown::Operations, Breakdown::Pods]);
+            if breakdown == Breakdown::Errors && self.rules != remaining.rules {
+                known.add_former_errors(&all, &remaining[breakdown]);
+            }
+            let resolution = all.resolution_minutes().max(HOUR_MINUTES);
+            let mut table = with_tallies(&all, |key, tally| {
                 without_examples(tally, |release| known.has(&key.service, release))
             });
             let of_subjects = remaining[breakdown].regroup(|key| key.subject.is_some().then(|| key.clone()));
@@ -124,5 +146,42 @@ fn only_examples(tally: Tally) -> Tally {
     Tally {
         details: tally.details.map(examples).map(Box::new),
         ..Tally::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::RulesId;
+
+    fn errors(rules: u64, texts: &[&str]) -> Counts {
+        let cell = |text: &&str| {
+            let subject = Subject {
+                text: (*text).into(),
+                ..Subject::default()
+            };
+            let key = Key {
+                service: Service::new("", "", "pay"),
+                subject: Some(Arc::new(subject)),
+                ..Key::default()
+            };
+            (key, 0, Tally::of(0, true, model::weight::ONE))
+        };
+        let mut counts = Counts {
+            rules: Some(RulesId(rules)),
+            ..Counts::default()
+        };
+        counts[Breakdown::Errors] = texts.iter().map(cell).collect();
+        counts
+    }
+
+    #[test]
+    fn an_error_of_a_former_grouping_keeps_its_text_if_a_remaining_error_has_all_of_it() {
+        let former = errors(1, &["Sql: (#, '#')", "no card # for ann"]);
+        let thinned = former.thinned(&errors(2, &["Sql: (1213, 'Deadlock found')", "no card # for #"]));
+        let counted = thinned[Breakdown::Errors].series().filter(|one| one.total().spans > 0);
+        let mut texts = Vec::from_iter(counted.map(|one| one.key.subject.as_ref().unwrap().text.to_string()));
+        texts.sort();
+        assert_eq!(texts, ["", "Sql: (#, '#')"]);
     }
 }

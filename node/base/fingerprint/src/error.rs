@@ -3,7 +3,7 @@
 use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATUS};
 
 use crate::error_type::{TYPE_BYTES_MAX, masked_type_in};
-use crate::message::{MESSAGE_BYTES_MAX, masked_after, message_chars_max, without_colours};
+use crate::message::{MESSAGE_BYTES_MAX, message_of_group, without_colours};
 use crate::stack_trace::{Digest, STACK_TRACE};
 use crate::{GroupingVersion, Source, beginning};
 
@@ -170,7 +170,7 @@ impl<'a> ErrorTexts<'a> {
     }
 
     fn masked(&self, message: &str) -> String {
-        masked_after("", message, message_chars_max(self.version), self.version)
+        message_of_group("", message, self.version)
     }
 
     fn class(&self) -> &'a str {

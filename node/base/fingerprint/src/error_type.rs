@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use crate::GroupingVersion::{self, V1};
-use crate::beginning;
-use crate::message::{MASK, MESSAGE_BYTES_MAX, masked_after, message_chars_max, without_colours};
+use crate::message::{MASK, MESSAGE_BYTES_MAX, message_of_group, without_colours};
 use crate::words::{has_digit, is_hash, is_random};
+use crate::{READ_BYTES_MAX, beginning};
 
 pub(crate) const TYPE_BYTES_MAX: usize = 256;
 /// A type of one word up to this length is a code, such as `0x80004005`, and no id.
@@ -28,9 +28,10 @@ pub(crate) fn masked_type_in(class: &str, version: GroupingVersion) -> String {
     if version == V1 {
         return without_colours(beginning(class, TYPE_BYTES_MAX)).into_owned();
     }
-    let class = without_colours(beginning(class, MESSAGE_BYTES_MAX));
+    let class = without_colours(beginning(class, READ_BYTES_MAX));
     let ends_name = |byte: u8| byte <= b' ' || matches!(byte, b'(' | b'{' | b'=' | b'"' | b'\'' | b'@');
     let (name, rest) = class.split_at(class.bytes().position(ends_name).unwrap_or(class.len()));
+    let name = beginning(name, MESSAGE_BYTES_MAX);
     if rest.is_empty() && !is_address(name) {
         return beginning(&masked_name(name), TYPE_BYTES_MAX).to_owned();
     }
@@ -41,7 +42,7 @@ pub(crate) fn masked_type_in(class: &str, version: GroupingVersion) -> String {
     } else {
         ("", &*class)
     };
-    masked_after(&masked_name(name), rest, message_chars_max(version), version)
+    message_of_group(&masked_name(name), rest, version)
 }
 
 fn is_address(name: &str) -> bool {

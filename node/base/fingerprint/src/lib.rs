@@ -33,7 +33,7 @@ use std::borrow::Cow;
 
 pub use error::{ErrorGroup, ErrorTexts, is_informative, most_informative};
 pub use error_type::masked_type;
-pub use message::masked_message;
+pub use message::{is_masked_form, masked_message};
 pub use stack_trace::STACK_TRACE;
 pub use statement::StatementTexts;
 pub use version::GroupingVersion;

@@ -14,6 +14,10 @@ use crate::summary::summary;
 use crate::words::{HASH_BYTES_MIN, has_digit, is_exception_name, is_hash, is_random, is_word_char};
 
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2048;
+/// The length of a masked message in a fingerprint, and the part of that which is kept from its end.
+const CHARS_MAX: usize = 400;
+const END_CHARS: usize = 150;
+const V1_CHARS_MAX: usize = 200;
 pub(crate) const MASK: &str = "#";
 const ESCAPE: char = '\x1b';
 /// A quotation that lies within so many others is masked whole.
@@ -42,16 +46,48 @@ const PRIVATE_DOMAINS: [&str; 4] = [".internal", ".local", ".svc", ".example"];
 
 /// The first characters of a message's summary, with `#` for each value or list of values.
 pub fn masked_message(message: &str, chars_max: usize) -> String {
-    masked_after("", message, chars_max, GroupingVersion::NEWEST)
+    first_chars(masked_after("", message, GroupingVersion::NEWEST), chars_max)
 }
 
-/// The length of a masked message in a fingerprint. Wrappers put the reason last, often after more than 200 characters.
-pub(crate) fn message_chars_max(version: GroupingVersion) -> usize {
-    if version == V1 { 200 } else { 400 }
+/// Whether `masked` is `text` with `#` in place of some of its parts.
+pub fn is_masked_form(masked: &str, text: &str) -> bool {
+    let mut parts = masked.split('#');
+    let (Some(start), Some(end)) = (parts.next(), parts.next_back()) else {
+        return false;
+    };
+    let inner = text.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+    inner.is_some_and(|inner| {
+        parts
+            .try_fold(inner, |rest, part| Some(rest.split_once(part)?.1))
+            .is_some()
+    })
 }
 
-/// [`masked_message`] for a message that continues a text which is masked already.
-pub(crate) fn masked_after(masked: &str, message: &str, chars_max: usize, version: GroupingVersion) -> String {
+/// A message as a fingerprint has it. It continues a text that is `masked` already.
+///
+/// Wrappers and descriptions of objects put the reason last, so a long message loses its middle. If its end was not read, the
+/// last characters depend on the lengths of its values, and it loses those instead.
+pub(crate) fn message_of_group(masked: &str, message: &str, version: GroupingVersion) -> String {
+    let text = masked_after(masked, message, version);
+    if version == V1 {
+        return first_chars(text, V1_CHARS_MAX);
+    }
+    if message.len() > MESSAGE_BYTES_MAX || text.len() <= CHARS_MAX || text.chars().count() <= CHARS_MAX {
+        return first_chars(text, CHARS_MAX);
+    }
+    let (end, _) = text.char_indices().nth_back(END_CHARS - 1).unwrap_or_default();
+    let end = format!("…{}", &text[end..]);
+    first_chars(text, CHARS_MAX - END_CHARS - 1) + &end
+}
+
+fn first_chars(mut text: String, count: usize) -> String {
+    if text.len() > count {
+        text.truncate(text.char_indices().nth(count).map_or(text.len(), |(at, _)| at));
+    }
+    text
+}
+
+fn masked_after(masked: &str, message: &str, version: GroupingVersion) -> String {
     let plain = without_colours(beginning(message, MESSAGE_BYTES_MAX));
     let summary = summary(&plain, version);
     let mut masker = Masker {
@@ -70,9 +106,6 @@ pub(crate) fn masked_after(masked: &str, message: &str, chars_max: usize, versio
     }
     let mut out = masker.out;
     out.truncate(out.trim_end().len());
-    if out.len() > chars_max {
-        out.truncate(out.char_indices().nth(chars_max).map_or(out.len(), |(at, _)| at));
-    }
     out
 }
 
@@ -436,7 +469,18 @@ mod tests {
     #[test]
     fn the_reason_at_the_end_of_a_long_message_is_kept() {
         let message = format!("{}connection refused", "cannot load the cart: ".repeat(12));
-        assert_eq!(masked_message(&message, message_chars_max(V2)), message);
+        assert_eq!(message_of_group("", &message, V2), message);
+        let group = |id: u64, wrappers: usize, reason: &str| {
+            let wrapper = format!("cannot load the cart {id}: ");
+            message_of_group("", &(wrapper.repeat(wrappers) + reason), V2)
+        };
+        let refused = group(7, 40, "connection refused");
+        assert!(refused.ends_with("#: connection refused") && refused.chars().count() == CHARS_MAX);
+        assert_eq!(group(250_000, 40, "connection refused"), refused);
+        assert_eq!(
+            group(7, 100, "too long to read"),
+            group(250_000, 100, "too long to read")
+        );
     }
 
     proptest! {

@@ -38,16 +38,7 @@ fn has_masked(masked: &str, text: &str) -> bool {
         (None, Some((text, _))) => (masked, text),
         _ => (masked, text),
     };
-    let mut parts = masked.split('#');
-    let (Some(start), Some(end)) = (parts.next(), parts.next_back()) else {
-        return false;
-    };
-    let inner = text.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
-    inner.is_some_and(|inner| {
-        parts
-            .try_fold(inner, |rest, part| Some(rest.split_once(part)?.1))
-            .is_some()
-    })
+    fingerprint::is_masked_form(masked, text)
 }
 
 #[cfg(test)]

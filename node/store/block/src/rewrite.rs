@@ -24,7 +24,7 @@ use crate::summary::SpanSummaries;
 use crate::writer::{BlockSummary, BlockWriter};
 
 /// Writes the traces of `input` that `keeps` accepts, and a summary of all its spans, to `sink`. The section has no rows if none is
-/// kept.
+/// kept. `input` must not be thinned yet, because counts of other rules are made again from its rows.
 ///
 /// Errors and cancellation: the same as for [`crate::merge()`].
 pub async fn rewrite<W: Write + Send>(
@@ -32,10 +32,12 @@ pub async fn rewrite<W: Write + Send>(
     keeps: &(dyn Fn(&TraceId) -> bool + Sync),
     sink: W,
 ) -> Result<(W, BlockSummary)> {
-    rewrite_forgetting(input, keeps, &|_| false, sink).await
+    let mut summaries = SpanSummaries::of_block(input).await?;
+    Box::pin(summaries.recount_if_outdated(input)).await?;
+    copy_inheriting(input, keeps, summaries, sink).await
 }
 
-/// [`rewrite`] with a summary that no longer names the services that `forgets` accepts.
+/// [`rewrite`] for a block that is thinned already. Its summary no longer names the services that `forgets` accepts.
 pub async fn rewrite_forgetting<W: Write + Send>(
     input: &Block,
     keeps: &(dyn Fn(&TraceId) -> bool + Sync),
@@ -44,6 +46,15 @@ pub async fn rewrite_forgetting<W: Write + Send>(
 ) -> Result<(W, BlockSummary)> {
     let mut summaries = SpanSummaries::of_block(input).await?;
     summaries.forget_services(forgets);
+    copy_inheriting(input, keeps, summaries, sink).await
+}
+
+async fn copy_inheriting<W: Write + Send>(
+    input: &Block,
+    keeps: &(dyn Fn(&TraceId) -> bool + Sync),
+    summaries: SpanSummaries,
+    sink: W,
+) -> Result<(W, BlockSummary)> {
     let mut writer = copy_kept(input, keeps, sink).await?;
     if !seeded_bugs::is(SeededBug::ThinWithoutSummary) {
         writer.inherit(summaries);

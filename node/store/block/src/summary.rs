@@ -240,6 +240,16 @@ impl SpanSummaries {
         })
     }
 
+    /// Counts the rows of `block` again if other rules, or another grouping of errors, have made its counts. Thinning is the last
+    /// chance for that, and would drop the texts of a former grouping.
+    pub(crate) async fn recount_if_outdated(&mut self, block: &Block) -> Result<()> {
+        let current = block.rules.of(block.index().tenant()).id().with_grouping();
+        if self.counts.as_ref().is_some_and(|counts| counts.rules != Some(current)) {
+            self.counts = Self::of_row_groups(block).await?.counts;
+        }
+        Ok(())
+    }
+
     async fn of_row_groups(block: &Block) -> Result<Self> {
         let mut counter = RowCounter::new(block.rules.of(block.index().tenant()));
         let mut blobs = model::table::Interner::default();

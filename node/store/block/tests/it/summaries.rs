@@ -51,6 +51,36 @@ fn a_rewrite_keeps_the_counts_and_only_the_names_of_kept_spans() {
     }
 }
 
+#[test]
+fn a_rewrite_counts_all_spans_again_if_other_rules_have_counted_them() {
+    let (bytes, block) = write(&[(&tenant("acme"), &[&table(&sample_spans(60))])]);
+    let overrides = counts::Overrides {
+        health_checks: vec!["ping".to_owned()],
+        ..counts::Overrides::default()
+    };
+    let rules = counts::Rules::new(&overrides);
+    let expected = rules.id().with_grouping();
+    let input = open(&bytes, &block, 0).unwrap();
+    let [before, after] = [
+        input.clone(),
+        input.with_rules(counts::TenantRules::new(move |_| rules.clone())),
+    ]
+    .map(|input| {
+        let (bytes, block) = wait(block::rewrite(&input, &|_| false, Vec::new())).unwrap();
+        let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(bytes.into()));
+        let (object, end, plan) = (
+            "block".into(),
+            block.sections[0].index.start,
+            counts::Plan::everything(),
+        );
+        let stored = wait(StoredCounts::read(&reader, &object, end, &tenant("acme"), &plan));
+        stored.unwrap().unwrap().decode().unwrap()
+    });
+    assert_eq!(after.rules, Some(expected));
+    assert!(before.tables.iter().any(|table| table.cell_count() > 0));
+    assert_eq!(after.tables, before.tables);
+}
+
 /// Version 0.3 wrote the block: three requests, of which one failed.
 #[test]
 fn counts_of_format_1_open_as_those_of_other_rules() {
