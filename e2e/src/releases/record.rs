@@ -280,7 +280,7 @@ fn list(path: &Path, found: &mut BTreeSet<PathBuf>) {
 }
 
 /// `count` traces of one request each, four seconds apart.
-fn requests(first_unix_seconds: u64, count: u64, fails: impl Fn(u64) -> bool) -> Vec<Span> {
+pub fn requests(first_unix_seconds: u64, count: u64, fails: impl Fn(u64) -> bool) -> Vec<Span> {
     let request = |number: u64| {
         let start = (first_unix_seconds + 4 * number) * SECOND_NANOS;
         let id = mix(first_unix_seconds, number).to_be_bytes();
@@ -302,7 +302,8 @@ fn requests(first_unix_seconds: u64, count: u64, fails: impl Fn(u64) -> bool) ->
     (0..count).map(request).collect()
 }
 
-fn export(spans: Vec<Span>) -> ExportTraceServiceRequest {
+/// The spans, as those of the service `checkout`.
+pub fn export(spans: Vec<Span>) -> ExportTraceServiceRequest {
     ExportTraceServiceRequest {
         resource_spans: vec![of_service("checkout", spans)],
     }

@@ -5,13 +5,14 @@ mod contents;
 
 use std::fs::File;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures::StreamExt as _;
 use futures::future::join_all;
 use serde_json::{Value, json};
-use vivace_e2e::client::Tempo;
+use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::process::Scratch;
+use vivace_e2e::releases::record::{export, requests};
 use vivace_e2e::releases::{
     BACKUP, BUCKET, FAILING, Feature, Member, Place, Release, archives, member_name, settled_status,
 };
@@ -132,6 +133,46 @@ async fn an_erasure_by_error_groups_deletes_nothing_in_a_cluster_of_0_6() {
 
     let member = start(&release, &binary(), "rebuilt", erasing(json!([]))).await;
     assert_contents(&release, &member, &[Place::Blocks]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_incident_of_0_6_gets_no_all_clear_until_its_requests_recover() {
+    const HOUR: u64 = 3_600;
+    let (_scratch, release) = unpack(&archives().join("0.6.0-0b3eb6f2.tar.zst"), "incident");
+    let id = release.manifest.incident.clone().unwrap();
+    let onset: u64 = id.split('-').next().unwrap().parse().unwrap();
+    // The outage has outlasted the counts that a run of detection reads, and then ends.
+    for (since, now, fails) in [
+        (onset + 300, onset + 3 * HOUR, true),
+        (onset + 3 * HOUR, onset + 3 * HOUR + 1_200, false),
+    ] {
+        let mut settings = settings(&release);
+        settings["cluster"] = json!({"rebuild": true});
+        let behind = SystemTime::UNIX_EPOCH.elapsed().unwrap() - Duration::from_secs(now);
+        let mut member = release.start(&binary(), "rebuilt", settings, behind).await.unwrap();
+        let mut otlp = Otlp::http(&member.node.otlp_http_url(), Some(FAILING)).unwrap();
+        let spans = export(requests(since, (now - since) / 4, |_| fails));
+        eventually("accepted spans", 30, async || {
+            otlp.export(spans.clone()).await == Reply::Accepted
+        })
+        .await;
+        let reader = Tempo::new(&member.node.http_url(), Some(FAILING)).unwrap();
+        let record = async || {
+            let answer: Value = reader.json("/api/incidents", &[("id", &id)]).await.unwrap_or_default();
+            answer["incident"].clone()
+        };
+        eventually("a run of detection", 90, async || {
+            reader.get("/metrics/changes", "text/plain").await.ok();
+            let record = record().await;
+            let is_followed = record["impact"]["until"].as_u64() >= Some(onset + 3 * HOUR - 60);
+            is_followed && record["state"] == if fails { "open" } else { "resolved" }
+        })
+        .await;
+        assert_eq!(record().await["ending"], Value::Null);
+        let changes: Value = reader.json("/api/changes", &[("since", "5m")]).await.unwrap();
+        assert_eq!(changes["result"]["verdict"] == "same", !fails, "{changes}");
+        member.node.process.kill().await.unwrap();
+    }
 }
 
 /// Reserves the addresses on which a fixture's members listen, also against other processes.
