@@ -2,9 +2,8 @@
 //!
 //! Text is held once for each entry of a dictionary, and rows refer to it.
 
-use std::collections::HashMap;
-
-use model::column::{Rows, Values, slice_at};
+use hashbrown::HashMap;
+use model::column::{DictView, Rows, Values, slice_at};
 use model::proto::{Fields, Malformed};
 use model::tree::{Node, distinct_ids};
 use model::{Scope, TraceId, otlp};
@@ -18,10 +17,17 @@ use crate::source::{Chunk, ColumnRead, ColumnRef, Reuse, TimeRange};
 use crate::value::Static;
 
 /// A range of [`FlatSpans::text`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Text {
     pub start: u32,
     pub end: u32,
+}
+
+impl Text {
+    #[inline]
+    pub fn of(self, text: &[u8]) -> &[u8] {
+        &text[self.start as usize..self.end as usize]
+    }
 }
 
 /// Keys with their values; no key occurs twice.
@@ -208,28 +214,49 @@ impl FlatSpans {
         self.text.len() + size_of_val(self.spans.as_slice()) + pairs * size_of::<(Text, Text)>()
     }
 
-    fn push(&mut self, bytes: impl IntoIterator<Item = u8>) -> Text {
+    fn push(&mut self, text: &str) -> Text {
         let start = self.text.len() as u32;
-        self.text.extend(bytes);
-        Text {
-            start,
-            end: self.text.len() as u32,
-        }
+        self.text.extend_from_slice(text.as_bytes());
+        self.since(start)
+    }
+
+    fn since(&self, start: u32) -> Text {
+        let end = self.text.len() as u32;
+        Text { start, end }
     }
 
     fn push_hex(&mut self, id: &[u8]) -> Text {
-        let digit = |half: u8| b"0123456789abcdef"[usize::from(half)];
-        self.push(id.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]))
+        let (start, digit) = (self.text.len(), |half: u8| b"0123456789abcdef"[usize::from(half)]);
+        self.text.resize(start + 2 * id.len(), 0);
+        for (pair, byte) in self.text[start..].as_chunks_mut().0.iter_mut().zip(id) {
+            *pair = [digit(byte >> 4), digit(byte & 15)];
+        }
+        self.since(start as u32)
+    }
+
+    fn push_lossy(&mut self, bytes: &[u8]) -> Text {
+        // Validation is several times quicker than the lossy conversion.
+        match std::str::from_utf8(bytes) {
+            Ok(text) => self.push(text),
+            Err(_) => self.push(&String::from_utf8_lossy(bytes)),
+        }
     }
 
     /// Lists become JSON; nil has no text.
     fn push_value(&mut self, value: &Static) -> Option<Text> {
         Some(match value {
             Static::Nil => return None,
-            Static::Str(text) => self.push(text.bytes()),
-            Static::List(_) => self.push(value.to_string().bytes()),
-            _ => self.push(value.display().bytes()),
+            Static::Str(text) => self.push(text),
+            Static::List(_) => self.push(&value.to_string()),
+            _ => self.push(&value.display()),
         })
+    }
+
+    fn push_entry(&mut self, dict: &DictView<'_>, id: usize, logical_type: LogicalType) -> Option<Text> {
+        match dict {
+            DictView::Bytes { offsets, bytes } => Some(self.push_lossy(slice_at(offsets, bytes, id))),
+            DictView::Values(_) => self.push_value(&dict_value(dict, id, logical_type)),
+        }
     }
 
     /// Reads an OTLP `Event` or `Link`.
@@ -238,14 +265,14 @@ impl FlatSpans {
         while let Some(field) = fields.next_field()? {
             match (is_link, field.number) {
                 (false, 1) => nested.unix_nanos = field.fixed64()?,
-                (false, 2) => nested.name = self.push(String::from_utf8_lossy(field.bytes()?).bytes()),
+                (false, 2) => nested.name = self.push_lossy(field.bytes()?),
                 (true, 1) => nested.trace_id = self.push_hex(field.bytes()?),
                 (true, 2) => nested.span_id = self.push_hex(field.bytes()?),
                 (false, 3) | (true, 4) => {
                     let pair = otlp::read_key_value(field.bytes()?)?;
                     let key = String::from_utf8_lossy(pair.key);
                     if let Some(value) = self.push_value(&raw_value(pair.value)).filter(|_| !keys.contains(&key)) {
-                        nested.attributes.push((self.push(key.bytes()), value));
+                        nested.attributes.push((self.push(&key), value));
                         keys.push(key);
                     }
                 }
@@ -302,7 +329,7 @@ impl Builder<'_, '_> {
 
     fn add_columns(&mut self) -> Result<()> {
         use LogicalType::{Kind, Plain, Status};
-        let (unspecified, unset) = (self.flat.push("unspecified".bytes()), self.flat.push("unset".bytes()));
+        let (unspecified, unset) = (self.flat.push("unspecified"), self.flat.push("unset"));
         self.flat
             .spans
             .iter_mut()
@@ -333,7 +360,7 @@ impl Builder<'_, '_> {
 
     fn add_attributes(&mut self, scope: Scope) -> Result<()> {
         for name in self.ctx.chunk.attribute_key_list(scope)?.iter() {
-            let key = self.flat.push(name.bytes());
+            let key = self.flat.push(name);
             self.add(
                 &ColumnRef::Attribute(scope, name.clone()),
                 LogicalType::Plain,
@@ -362,7 +389,7 @@ impl Builder<'_, '_> {
             return Ok(());
         };
         let (flat, mut by_id) = (&mut self.flat, HashMap::new());
-        let keys = Vec::from_iter(names.iter().map(|name| flat.push(name.bytes())));
+        let keys = Vec::from_iter(names.iter().map(|name| flat.push(name)));
         for (row, place) in placed(&self.places, Rows::All, self.ctx.rows) {
             let id = *resources
                 .ids
@@ -402,12 +429,12 @@ impl Builder<'_, '_> {
             for (at, place) in placed(&self.places, view.rows, view.values.len()) {
                 let text = match view.values {
                     Values::Dict { ids, dict } => by_id.get_mut(ids[at] as usize).and_then(|known| {
-                        *known
-                            .get_or_insert_with(|| flat.push_value(&dict_value(&dict, ids[at] as usize, logical_type)))
+                        *known.get_or_insert_with(|| flat.push_entry(&dict, ids[at] as usize, logical_type))
                     }),
                     Values::Int(values) => *by_int
                         .entry(values[at])
                         .or_insert_with(|| flat.push_value(&logical_type.of_int(values[at]))),
+                    Values::Bytes { offsets, bytes } => Some(flat.push_lossy(slice_at(offsets, bytes, at))),
                     values => flat.push_value(&value_at(&values, at, logical_type)),
                 };
                 text.inspect(|text| set(&mut flat.spans[place], *text));

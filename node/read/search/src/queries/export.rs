@@ -11,7 +11,8 @@
 //! - The footer is written only if nothing was unreadable, so a file that can be opened is complete.
 
 mod arrivals;
-mod file;
+mod column;
+pub mod file;
 mod sliced;
 
 use std::sync::Arc;

@@ -11,6 +11,7 @@ mod execute_executor_remote;
 mod execute_executor_thread_limit;
 mod execute_exemplars;
 mod execute_fair_scheduler;
+mod queries_export_file;
 mod queries_search_deferred;
 mod queries_summary_edges;
 mod trace;

@@ -3,22 +3,25 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use parquet::basic::{Compression, ZstdLevel};
-use parquet::column::writer::{ColumnCloseResult, ColumnWriter, get_column_writer};
+use parquet::basic::Type;
+use parquet::column::writer::ColumnCloseResult;
 use parquet::data_type::ByteArray;
-use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, ParquetMetaDataReader};
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::file::writer::{SerializedFileWriter, SerializedPageWriter, TrackedWrite};
+use parquet::file::statistics::Statistics;
+use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 use parquet::schema::types::SchemaDescriptor;
 use query::budget::Budget;
 use query::codec::{Codec, Malformed, write_bytes};
 use query::flat::{Attributes, FlatSpan, FlatSpans, Nested, Text};
 use twox_hash::XxHash3_64;
+use zstd::bulk::Compressor;
+
+use super::column::ColumnEncoder;
 
 /// Rows that are encoded between two checks of the budget.
 const BATCH_ROWS: usize = 2048;
+const ZSTD_LEVEL: i32 = 1;
 
 /// Users' SQL depends on this schema: columns may be added, and never changed. [`COLUMNS`] has its leaves in the same order.
 static SCHEMA: LazyLock<SchemaDescriptor> = LazyLock::new(|| {
@@ -67,20 +70,6 @@ static SCHEMA: LazyLock<SchemaDescriptor> = LazyLock::new(|| {
     SchemaDescriptor::new(Arc::new(parse_message_type(&message).expect("the schema is valid")))
 });
 
-static PROPERTIES: LazyLock<Arc<WriterProperties>> = LazyLock::new(|| {
-    let mut properties = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(ZstdLevel::default()))
-        .set_statistics_enabled(EnabledStatistics::None)
-        .set_offset_index_disabled(true);
-    for column in ["trace_id", "start_time"] {
-        properties = properties.set_column_statistics_enabled(column.into(), EnabledStatistics::Chunk);
-    }
-    for column in ["span_id", "parent_span_id", "start_time", "end_time", "duration_ns"] {
-        properties = properties.set_column_dictionary_enabled(column.into(), false);
-    }
-    Arc::new(properties.build())
-});
-
 const COLUMNS: [fn(&FlatSpan, &mut Leaf<'_>); 25] = [
     |span, leaf| leaf.text(span.trace_id, 0),
     |span, leaf| leaf.text(span.span_id, 0),
@@ -126,16 +115,10 @@ const COLUMNS: [fn(&FlatSpan, &mut Leaf<'_>); 25] = [
     |span, leaf| leaf.inner_maps(&span.links, |(_, value)| value),
 ];
 
-/// The values of one column with their definition and repetition levels.
+/// A leaf of the schema while its spans are added.
 struct Leaf<'a> {
-    text: &'a Bytes,
+    column: ColumnEncoder<'a>,
     resources: &'a [Attributes],
-    /// The definition level of a value.
-    depth: i16,
-    texts: Vec<ByteArray>,
-    ints: Vec<i64>,
-    definitions: Vec<i16>,
-    repetitions: Vec<i16>,
 }
 
 impl<'a> Leaf<'a> {
@@ -143,29 +126,21 @@ impl<'a> Leaf<'a> {
         &self.resources[span.resource]
     }
 
-    fn levels(&mut self, definition: i16, repetition: i16) {
-        self.definitions.push(definition);
-        self.repetitions.push(repetition);
+    fn text(&mut self, text: Text, repetition: u32) {
+        self.column.text(text, repetition);
     }
 
-    fn text(&mut self, text: Text, repetition: i16) {
-        self.texts
-            .push(self.text.slice(text.start as usize..text.end as usize).into());
-        self.levels(self.depth, repetition);
-    }
-
-    fn int(&mut self, value: i64, repetition: i16) {
-        self.ints.push(value);
-        self.levels(self.depth, repetition);
+    fn int(&mut self, value: i64, repetition: u32) {
+        self.column.int(value, repetition);
     }
 
     /// Adds a span's list, map or optional value; `add` gets each item with its repetition level.
-    fn each<T>(&mut self, items: &[T], add: impl Fn(&mut Self, &T, i16)) {
+    fn each<T>(&mut self, items: &[T], add: impl Fn(&mut Self, &T, u32)) {
         if items.is_empty() {
-            self.levels(0, 0);
+            self.column.levels(0, 0);
         }
         for (at, item) in items.iter().enumerate() {
-            add(self, item, i16::from(at > 0));
+            add(self, item, u32::from(at > 0));
         }
     }
 
@@ -174,23 +149,36 @@ impl<'a> Leaf<'a> {
         self.each(nested, |leaf, nested, repetition| {
             let pairs: &Attributes = &nested.attributes;
             if pairs.is_empty() {
-                leaf.levels(1, repetition);
+                leaf.column.levels(1, repetition);
             }
             for (at, pair) in pairs.iter().enumerate() {
                 leaf.text(side(*pair), if at == 0 { repetition } else { 2 });
             }
         });
     }
+}
 
-    fn write_to(&self, writer: &mut ColumnWriter<'_>) -> Result<usize, ParquetError> {
-        let (definitions, repetitions) = (Some(&self.definitions[..]), Some(&self.repetitions[..]));
-        match writer {
-            ColumnWriter::ByteArrayColumnWriter(writer) => writer.write_batch(&self.texts, definitions, repetitions),
-            ColumnWriter::Int64ColumnWriter(writer) => writer.write_batch(&self.ints, definitions, repetitions),
-            _ => Err(ParquetError::General(
-                "a column is neither text nor an integer".to_owned(),
-            )),
-        }
+/// The least and greatest values of the columns by which readers skip row groups.
+fn statistics(column: &str, flat: &FlatSpans) -> Option<Statistics> {
+    let traces = flat.spans.iter().map(|span| span.trace_id.of(&flat.text));
+    let starts = flat.spans.iter().map(|span| span.start_unix_nanos.cast_signed());
+    let bound = |id: Option<&[u8]>| id.map(|id| ByteArray::from(id.to_vec()));
+    match column {
+        "trace_id" => Some(Statistics::byte_array(
+            bound(traces.clone().min()),
+            bound(traces.max()),
+            None,
+            Some(0),
+            false,
+        )),
+        "start_time" => Some(Statistics::int64(
+            starts.clone().min(),
+            starts.max(),
+            None,
+            Some(0),
+            false,
+        )),
+        _ => None,
     }
 }
 
@@ -203,7 +191,7 @@ pub(super) fn failed(error: impl std::error::Error + Send + Sync + 'static) -> q
 }
 
 /// A description of some rows that does not depend on their order. `vivace export` tells by it whether a file has changed.
-#[derive(Clone, Default)]
+#[derive(Debug, Clone, Default)]
 struct Contents {
     rows: u64,
     /// The rows that are not late events without their span.
@@ -222,8 +210,7 @@ impl Contents {
         let counts =
             [span.attributes.len(), span.events.len(), span.links.len()].map(|count| (count as u64).to_le_bytes());
         let seed = XxHash3_64::oneshot_with_seed(end.unwrap_or(0), counts.as_flattened());
-        let hash =
-            |seed, part: Text| XxHash3_64::oneshot_with_seed(seed, &text[part.start as usize..part.end as usize]);
+        let hash = |seed, part: Text| XxHash3_64::oneshot_with_seed(seed, part.of(text));
         Self {
             rows: 1,
             spans: (end.is_some() || span.name.start < span.name.end).into(),
@@ -247,37 +234,32 @@ impl Contents {
 
 query::impl_codec! { Contents { rows, spans, latest, digest } }
 
-#[derive(Clone)]
-pub(super) struct EncodedRowGroup(Vec<(Bytes, ColumnCloseResult)>, Contents);
+#[derive(Debug, Clone)]
+pub struct EncodedRowGroup(Vec<(Bytes, ColumnCloseResult)>, Contents);
 
 impl EncodedRowGroup {
-    pub(super) fn new(flat: FlatSpans, budget: &Budget) -> query::Result<Self> {
-        let (text, mut columns) = (Bytes::from(flat.text), Vec::new());
+    pub fn new(flat: FlatSpans, budget: &Budget) -> query::Result<Self> {
+        let (mut compressor, mut columns) = (Compressor::new(ZSTD_LEVEL).map_err(failed)?, Vec::new());
         for (column, add) in SCHEMA.columns().iter().zip(COLUMNS) {
-            let mut bytes = TrackedWrite::new(Vec::new());
-            let pages = Box::new(SerializedPageWriter::new(&mut bytes));
-            let mut writer = get_column_writer(Arc::clone(column), Arc::clone(&PROPERTIES), pages);
+            let name = column.path().string();
+            let has_dictionary = column.physical_type() == Type::BYTE_ARRAY && !name.ends_with("span_id");
+            let mut leaf = Leaf {
+                column: ColumnEncoder::new(Arc::clone(column), has_dictionary, &flat.text, &mut compressor),
+                resources: &flat.resources,
+            };
             for spans in flat.spans.chunks(BATCH_ROWS) {
                 budget.check()?;
-                let mut leaf = Leaf {
-                    text: &text,
-                    resources: &flat.resources,
-                    depth: column.max_def_level(),
-                    texts: Vec::new(),
-                    ints: Vec::new(),
-                    definitions: Vec::new(),
-                    repetitions: Vec::new(),
-                };
-                spans.iter().for_each(|span| add(span, &mut leaf));
-                leaf.write_to(&mut writer).map_err(failed)?;
+                for span in spans {
+                    add(span, &mut leaf);
+                    leaf.column.end_row().map_err(failed)?;
+                }
             }
-            let closed = writer.close().map_err(failed)?;
-            columns.push((bytes.into_inner().map_err(failed)?.into(), closed));
+            columns.push(leaf.column.finish(statistics(&name, &flat)).map_err(failed)?);
         }
         let mut contents = Contents::default();
         flat.spans
             .iter()
-            .for_each(|span| contents.add(&Contents::new(span, &text)));
+            .for_each(|span| contents.add(&Contents::new(span, &flat.text)));
         Ok(Self(columns, contents))
     }
 }
@@ -318,16 +300,17 @@ impl Codec for EncodedRowGroup {
 }
 
 /// A file whose bytes are handed out as they are written.
-pub(super) struct SpanFile(SerializedFileWriter<Vec<u8>>, Contents);
+#[derive(Debug)]
+pub struct SpanFile(SerializedFileWriter<Vec<u8>>, Contents);
 
 impl SpanFile {
-    pub(super) fn new() -> query::Result<Self> {
-        let writer = SerializedFileWriter::new(Vec::new(), SCHEMA.root_schema_ptr(), Arc::clone(&PROPERTIES));
+    pub fn new() -> query::Result<Self> {
+        let writer = SerializedFileWriter::new(Vec::new(), SCHEMA.root_schema_ptr(), Arc::default());
         Ok(Self(writer.map_err(failed)?, Contents::default()))
     }
 
     /// Returns the next bytes of the file.
-    pub(super) fn append(&mut self, encoded: EncodedRowGroup) -> query::Result<Bytes> {
+    pub fn append(&mut self, encoded: EncodedRowGroup) -> query::Result<Bytes> {
         self.1.add(&encoded.1);
         let mut group = self.0.next_row_group().map_err(failed)?;
         for (bytes, closed) in encoded.0 {
@@ -338,7 +321,7 @@ impl SpanFile {
     }
 
     /// Returns the last bytes; `None` if the file has no rows.
-    pub(super) fn finish(mut self) -> query::Result<Option<Bytes>> {
+    pub fn finish(mut self) -> query::Result<Option<Bytes>> {
         let Contents {
             rows,
             spans,
