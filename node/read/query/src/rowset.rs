@@ -159,7 +159,12 @@ impl RowSet {
     /// The rows as a list, if they are at most one in `one_in`.
     pub(crate) fn few(&self, one_in: usize) -> Option<Vec<u32>> {
         let mut rows = Vec::with_capacity(Some(self.len()).filter(|count| count * one_in <= self.rows)?);
-        self.iter().for_each(|row| rows.push(row));
+        for (at, mut bits) in self.words.iter().copied().enumerate() {
+            while bits != 0 {
+                rows.push(at as u32 * 64 + bits.trailing_zeros());
+                bits &= bits - 1;
+            }
+        }
         Some(rows)
     }
 

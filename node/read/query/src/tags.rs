@@ -434,8 +434,13 @@ pub fn collect_tag_values(
         },
     };
     if let Some(rows) = wanted.rows(&ctx)? {
-        for column in &columns {
-            collect_columns(&ctx, &ctx.columns(column)?, Some(&rows), into)?;
+        let few = rows.few(FEW_ROWS);
+        for column in columns.iter().filter(|_| !rows.is_empty()) {
+            let values = match &few {
+                Some(few) => ctx.columns_at(column, few)?,
+                None => ctx.columns(column)?,
+            };
+            collect_columns(&ctx, &values, Some(&rows), into)?;
         }
         return Ok(());
     }
@@ -466,6 +471,9 @@ pub fn collect_tag_values(
     into.merge_sorted(own);
     Ok(())
 }
+
+/// If a filter leaves at most one row in this many, only the values of those rows are decoded.
+const FEW_ROWS: usize = 16;
 
 /// Adds the keywords of status or kind, which do not depend on the data.
 pub fn add_keywords(which: Intrinsic, into: &mut TagValues) {

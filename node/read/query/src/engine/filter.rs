@@ -227,17 +227,17 @@ pub(super) fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, w
         let parents = Parents::of(ctx, within)?;
         return Ok(parents.children_of(&match_field(ctx, &field.own(), matcher, &parents.rows)?));
     }
-    if let Some(found) = match_distinct_values(ctx, field, matcher, within)? {
-        return Ok(found);
-    }
     // A verdict costs far more than a stored value.
-    match_stored_values(
-        ctx,
-        field,
-        matcher,
-        within,
-        within.few(if is_classified(field) { 4 } else { FEW_ROWS }).as_deref(),
-    )
+    let few = || within.few(if is_classified(field) { 4 } else { FEW_ROWS });
+    // A pattern costs less on the values of a few rows than on all distinct values, which may be thousands of statements.
+    let is_pattern = matches!(matcher, Matcher::Regex(_) | Matcher::NotRegex(_));
+    if is_pattern && let Some(rows) = few() {
+        return match_stored_values(ctx, field, matcher, within, Some(&rows));
+    }
+    match match_distinct_values(ctx, field, matcher, within)? {
+        Some(found) => Ok(found),
+        None => match_stored_values(ctx, field, matcher, within, few().as_deref()),
+    }
 }
 
 /// Evaluates the matcher on the distinct values, if storage can classify its rows by them.

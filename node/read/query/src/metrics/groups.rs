@@ -1,12 +1,13 @@
 //! Group by: assigns each row of a chunk to a series. Groups are numbers instead of labels: dictionary ids where the
 //! field has a dictionary.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
 use model::Value;
-use model::column::{DictView, Rows, Values, slice_at};
+use model::column::{ColumnView, DictView, Rows, Values, slice_at};
 
 use super::partial::GroupKey;
 use crate::budget::BATCH;
@@ -34,7 +35,7 @@ pub(super) const FEW_ROWS: usize = 16;
 pub(super) enum Groups {
     /// All rows are in the one group.
     One,
-    /// The group of each row; arbitrary for rows that were not requested.
+    /// The group of each row, which is arbitrary for rows that were not requested; or of each of a few rows.
     Many(Vec<u32>),
 }
 
@@ -48,24 +49,25 @@ impl Groups {
     }
 }
 
-/// The group of each row, and the key of each group.
+/// The group of each row, and the key of each group. If `few` lists the `rows`, there is a group for each entry of that list instead.
 pub(super) fn group_rows(
     ctx: &Context<'_>,
     choices: &Choices,
     by: &[Field],
-    rows: &RowSet,
+    (rows, few): (&RowSet, Option<&[u32]>),
 ) -> Result<(Groups, Vec<GroupKey>)> {
     let Some((first, more)) = by.split_first() else {
         return Ok((Groups::One, vec![GroupKey(Vec::new())]));
     };
-    let encoded = encode_field(ctx, choices, first, rows)?;
+    let encoded = encode(ctx, choices, first, rows, few)?;
     let mut keys: Vec<GroupKey> = encoded.values.into_iter().map(|value| GroupKey(vec![value])).collect();
     let mut groups = encoded.codes;
     for field in more {
-        let EncodedField { codes, values } = encode_field(ctx, choices, field, rows)?;
+        let EncodedField { codes, values } = encode(ctx, choices, field, rows, few)?;
         let mut pairs = Pairs::new(keys.len(), values.len());
         let mut combined: Vec<GroupKey> = Vec::new();
-        for batch in rows.batches() {
+        let positions = few.map(|few| RowSet::full(few.len()));
+        for batch in positions.as_ref().unwrap_or(rows).batches() {
             ctx.budget.check()?;
             for row in batch.runs().flatten() {
                 let pair = (groups[row as usize], codes[row as usize]);
@@ -126,6 +128,17 @@ pub(super) struct EncodedField {
 
 /// Dictionary-encodes the values of a field.
 pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, rows: &RowSet) -> Result<EncodedField> {
+    encode(ctx, choices, field, rows, None)
+}
+
+/// If `listed` lists the `rows`, the codes are those of its entries. For a few rows that spares a table with all rows of the chunk.
+fn encode(
+    ctx: &Context<'_>,
+    choices: &Choices,
+    field: &Field,
+    rows: &RowSet,
+    listed: Option<&[u32]>,
+) -> Result<EncodedField> {
     if field.of_parent {
         let parents = Parents::of(ctx, rows)?;
         let own = encode_field(ctx, &Choices::default(), &field.own(), &parents.rows)?;
@@ -133,20 +146,25 @@ pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, 
         for (child, parent) in parents.pairs {
             codes[child as usize] = own.codes.get(parent as usize).copied().unwrap_or(NIL);
         }
+        if let Some(listed) = listed {
+            codes = listed.iter().map(|row| codes[*row as usize]).collect();
+        }
         return Ok(EncodedField { codes, ..own });
     }
-    let few = rows.few(FEW_ROWS);
+    let few = listed.map(Cow::Borrowed).or_else(|| rows.few(FEW_ROWS).map(Cow::Owned));
+    let length = listed.map_or(ctx.rows, <[u32]>::len);
     let reader = Reader::choosing(ctx, choices, field, few.as_deref())?;
     let mut encoder = Encoder {
         texts: HashMap::new(),
         codes: BTreeMap::new(),
         values: vec![Static::Nil],
     };
+    let values_max = FEW_ROWS * few.as_ref().map_or_else(|| rows.len(), |few| few.len());
     let has_others = |group: &Group<'_>| {
         group
             .columns
             .iter()
-            .any(|column| column.view().values.len() > FEW_ROWS * rows.len())
+            .any(|column| column.view().values.len() > values_max)
     };
     if let Reader::Columns { groups, missing } = &reader
         && !groups.iter().any(has_others)
@@ -154,13 +172,13 @@ pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, 
     {
         let mut codes = Vec::new();
         for group in groups {
-            encode_group(ctx, group, &mut codes, &mut encoder)?;
+            encode_group(ctx, group, listed, &mut codes, &mut encoder)?;
         }
-        codes.resize(ctx.rows, NIL);
+        codes.resize(length, NIL);
         let is_missing = match &few {
             _ if *missing == Static::Nil => false,
-            Some(rows) => rows.iter().any(|row| codes[*row as usize] == NIL),
-            None => codes.contains(&NIL),
+            Some(rows) if listed.is_none() => rows.iter().any(|row| codes[*row as usize] == NIL),
+            _ => codes.contains(&NIL),
         };
         if is_missing {
             let code = encoder.code(missing.clone());
@@ -169,7 +187,7 @@ pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, 
         let values = encoder.values;
         return Ok(EncodedField { codes, values });
     }
-    let mut codes = vec![NIL; ctx.rows];
+    let mut codes = vec![NIL; length];
     let traces = match reader {
         Reader::Computed(Computed::RootName | Computed::RootService) | Reader::OfRoot(_) => Some(ctx.traces()?),
         _ => None,
@@ -186,7 +204,7 @@ pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, 
         if *code == UNSEEN {
             *code = encoder.code(reader.read(ctx, row)?.value);
         }
-        codes[row as usize] = *code;
+        codes[listed.map_or(row as usize, |_| i)] = *code;
     }
     Ok(EncodedField {
         codes,
@@ -281,12 +299,38 @@ fn encode_ids(rows: impl Iterator<Item = usize>, ids: &[u32], codes: &mut [u32],
     }
 }
 
-/// Fills in the codes of rows that have none yet. `codes` is empty before the first column, which often has all rows.
-fn encode_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut Vec<u32>, encoder: &mut Encoder) -> Result<()> {
+/// For each value of a column, the position of its row among the ascending `listed`, or else the position after the last.
+fn positions_among(listed: &[u32], view: &ColumnView<'_>) -> Vec<u32> {
+    let mut next = 0;
+    let position = |row: u32| {
+        next += listed[next..].iter().take_while(|earlier| **earlier < row).count();
+        if listed.get(next) == Some(&row) {
+            next as u32
+        } else {
+            listed.len() as u32
+        }
+    };
+    match view.rows {
+        Rows::All => (0..view.values.len() as u32).map(position).collect(),
+        Rows::Sparse(rows) => rows.iter().copied().map(position).collect(),
+    }
+}
+
+/// Fills in the codes of rows, or of the `listed` ones, that have none yet. `codes` is empty before the first column, which often has
+/// all rows.
+fn encode_group(
+    ctx: &Context<'_>,
+    group: &Group<'_>,
+    listed: Option<&[u32]>,
+    codes: &mut Vec<u32>,
+    encoder: &mut Encoder,
+) -> Result<()> {
     for column in group.columns.iter() {
-        let view = column.view();
+        let positions = listed.map(|listed| positions_among(listed, &column.view()));
+        let mut view = column.view();
+        view.rows = positions.as_deref().map_or(view.rows, Rows::Sparse);
         if !codes.is_empty() || !matches!((view.rows, view.values), (Rows::All, Values::Dict { .. })) {
-            codes.resize(ctx.rows, NIL);
+            codes.resize(listed.map_or(ctx.rows, |listed| listed.len() + 1), NIL);
         }
         if let Values::Dict { ids, dict } = view.values {
             ctx.budget.check()?;

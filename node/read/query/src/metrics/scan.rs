@@ -447,7 +447,7 @@ fn measure(
         Measure::Duration(durations) => Some(durations),
         Measure::Nothing | Measure::Field(_) => None,
     };
-    let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, rows)?;
+    let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, (rows, few.as_deref()))?;
     let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row(), few.as_deref())?;
     let values = match &source {
         Measure::Field(runner) => Some(field_values(ctx, rows, runner)?),

@@ -47,7 +47,7 @@ const NO_INTERVAL: KnownInterval = (1, 0, 0);
 pub(super) struct SeriesCells<'a, 'c> {
     /// The group of each row; `None` if there is only one group.
     groups: Option<&'a [u32]>,
-    /// The only rows that are mapped, if they are few. Start seconds are then numbered by their position here.
+    /// The only rows that are mapped, if they are few. Groups and start seconds are then numbered by their position here.
     few: Option<&'a [u32]>,
     intervals: &'a Intervals,
     /// The first and last interval in which a row can start.
@@ -142,7 +142,9 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
         let add = |(slot, group): (&mut u32, &u32)| *slot = slot.wrapping_add(numbers[*group as usize]);
         match self.groups {
             None => {}
-            Some(groups) if is_run => slots.iter_mut().zip(&groups[first as usize..]).for_each(add),
+            Some(groups) if is_run || self.few.is_some() => {
+                slots.iter_mut().zip(&groups[self.position(first)..]).for_each(add);
+            }
             Some(groups) => {
                 let groups = rows.iter().map(|row| &groups[*row as usize]);
                 slots.iter_mut().zip(groups).for_each(add);
@@ -150,7 +152,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
         }
     }
 
-    /// The place of a row's start second.
+    /// The place of a row's group and start second.
     #[inline]
     fn position(&self, row: u32) -> usize {
         self.few
@@ -172,15 +174,16 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
     /// Group and interval of a row; None if it is in no interval.
     #[inline]
     pub(super) fn at(&self, row: u32) -> Option<(u32, u32)> {
+        let position = self.position(row);
         let index = match &self.row_intervals {
             RowIntervals::Same(index) => *index,
             RowIntervals::Seconds(seconds, intervals) => {
-                let second = seconds.rows.get(self.position(row))?;
+                let second = seconds.rows.get(position)?;
                 intervals.get(*second as usize).copied().flatten()?
             }
             RowIntervals::Starts(starts) => self.interval(starts.get(row).cast_unsigned())?,
         };
-        Some((self.groups.map_or(0, |groups| groups[row as usize]), index))
+        Some((self.groups.map_or(0, |groups| groups[position]), index))
     }
 
     #[inline]

@@ -341,7 +341,7 @@ impl SummaryPipeline {
         let mut series = vec![None; ctx.rows];
         if ctx.rows > 0 {
             let rows = filter(&ctx, &self.filter, &RowSet::full(ctx.rows))?;
-            let (numbers, keys) = group_rows(&ctx, &Choices::default(), &self.by, &rows)?;
+            let (numbers, keys) = group_rows(&ctx, &Choices::default(), &self.by, (&rows, None))?;
             for row in rows.iter().map(|row| row as usize) {
                 series[row] = Some(keys[numbers.by_row().map_or(0, |numbers| numbers[row] as usize)].clone());
             }
