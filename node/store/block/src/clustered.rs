@@ -22,6 +22,7 @@ use model::ByteReader;
 pub(crate) use self::writer::{Clustered, cluster};
 use crate::decode::{Chunk, CorruptPage, Dictionary, Plain, decompress_into};
 use crate::format::PAGE_ROWS;
+use crate::local::ReadBuffer;
 use crate::rle;
 use crate::rows::{Sparse, Text};
 
@@ -90,20 +91,33 @@ pub fn read_frames(page: &[u8]) -> Option<Vec<Frame<'_>>> {
 
 impl Chunk<'_> {
     /// The frames of a clustered tail.
-    pub(crate) fn frames(&self) -> Result<Vec<Frame<'_>>, CorruptPage> {
+    pub(crate) fn frames<'s>(&'s self, buffer: &'s mut ReadBuffer) -> Result<Vec<Frame<'s>>, CorruptPage> {
         let page = self.meta.dictionary.as_ref().ok_or(BAD)?;
         let is_whole = |frames: &Vec<Frame<'_>>| frames.last().is_some_and(|last| last.ids.end == page.values);
-        read_frames(self.stored(0, page, BAD)?).filter(is_whole).ok_or(BAD)
+        self.stored(0, page, buffer)
+            .and_then(read_frames)
+            .filter(is_whole)
+            .ok_or(BAD)
     }
 
     /// The frames that hold the tails of the ascending `rows`. The spans of one service share their keys, and so lie in few.
-    pub(crate) fn frames_at(&self, rows: &[u32]) -> Result<Vec<Frame<'_>>, CorruptPage> {
-        let mut frames = self.frames()?;
-        let skipped = frames.last().map(|last| Dictionary::Skipped(last.ids.end as usize));
+    pub(crate) fn frames_at<'s>(
+        &'s self,
+        rows: &[u32],
+        buffer: &'s mut ReadBuffer,
+    ) -> Result<Vec<Frame<'s>>, CorruptPage> {
+        let skipped = self
+            .meta
+            .dictionary
+            .map(|page| Dictionary::Skipped(page.values as usize));
         let Plain::Ids { mut ids, .. } = self.decode_with(skipped, rows)?.values else {
             return Err(BAD);
         };
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
         ids.sort_unstable();
+        let mut frames = self.frames(buffer)?;
         let ids_below = |end: u32| ids.partition_point(|id| *id < end);
         frames.retain(|frame| ids_below(frame.ids.start) < ids_below(frame.ids.end));
         Ok(frames)
@@ -117,7 +131,8 @@ impl Chunk<'_> {
         key: Option<&[u8]>,
         open: &mut OpenFrames,
     ) -> Result<Sparse, CorruptPage> {
-        let (frames, hash) = (self.frames()?, key.map(|key| key_hash(key).to_be_bytes()));
+        let mut buffer = ReadBuffer::default();
+        let (frames, hash) = (self.frames(&mut buffer)?, key.map(|key| key_hash(key).to_be_bytes()));
         let mut frame_of_id: Vec<Option<u16>> = Vec::new();
         for (number, frame) in (0..=u16::MAX).zip(&frames) {
             let is_wanted = hash.is_none_or(|hash| frame.key_hashes.binary_search(&hash).is_ok());

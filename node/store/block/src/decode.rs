@@ -8,6 +8,7 @@ use model::column::{Column, Dict, OwnedValues};
 use model::{ByteReader, Value};
 
 use crate::format::{PAGE_ROWS, page_stored_min};
+use crate::local::{ChunkBytes, READ_AHEAD_BYTES, ReadBuffer};
 use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
 use crate::rows::Text;
 use crate::schema::Form;
@@ -140,7 +141,7 @@ impl StoredPage<'_> {
 #[derive(Debug)]
 pub struct Chunk<'a> {
     pub meta: &'a ChunkMeta,
-    pub bytes: &'a [u8],
+    pub bytes: ChunkBytes<'a>,
     pub form: Form,
     pub optional: bool,
     /// Rows of the row group.
@@ -150,27 +151,36 @@ pub struct Chunk<'a> {
 impl Chunk<'_> {
     /// Decodes only the dictionary; `None` if the chunk has none.
     pub(crate) fn dictionary(&self) -> Result<Option<Dictionary>, CorruptPage> {
+        self.with_dictionary_page(|bytes, n| {
+            Some(match self.form {
+                Form::Text | Form::Bytes => Dictionary::Text(read_text(bytes, n)?),
+                Form::Fixed16 => Dictionary::Fixed16(read_fixed(bytes, n)?),
+                form => Dictionary::Numbers(read_numbers(bytes, form, n)?),
+            })
+        })
+    }
+
+    /// Passes the dictionary's PLAIN entries and their number to `read`; `None` if the chunk has no dictionary.
+    pub(crate) fn with_dictionary_page<T>(
+        &self,
+        read: impl FnOnce(&[u8], usize) -> Option<T>,
+    ) -> Result<Option<T>, CorruptPage> {
         let Some(page) = &self.meta.dictionary else {
             return Ok(None);
         };
-        let bad = CorruptPage::new(0, "dictionary page");
-        let stored = self.stored(0, page, bad)?;
-        let mut plain = Vec::new();
-        let bytes = values_of(page, stored, &mut plain).ok_or(bad)?;
-        let n = page.values as usize;
-        let dictionary = match self.form {
-            Form::Text | Form::Bytes => Dictionary::Text(read_text(bytes, n).ok_or(bad)?),
-            Form::Fixed16 => Dictionary::Fixed16(read_fixed(bytes, n).ok_or(bad)?),
-            form => Dictionary::Numbers(read_numbers(bytes, form, n).ok_or(bad)?),
-        };
-        Ok(Some(dictionary))
+        let (mut buffer, mut plain) = (ReadBuffer::default(), Vec::new());
+        self.stored(0, page, &mut buffer)
+            .and_then(|stored| values_of(page, stored, &mut plain))
+            .and_then(|bytes| read(bytes, page.values as usize))
+            .map(Some)
+            .ok_or(CorruptPage::new(0, "dictionary page"))
     }
 
     /// Verifies the checksum of every page.
     pub(crate) fn verify(&self) -> Result<(), CorruptPage> {
-        let mut at = 0;
+        let (mut at, mut buffer) = (0, ReadBuffer::default());
         for page in self.meta.dictionary.iter().chain(&self.meta.pages) {
-            self.stored(at, page, CorruptPage::new(at, "page"))?;
+            self.stored(at, page, &mut buffer).ok_or(CorruptPage::new(at, "page"))?;
             at += page.len();
         }
         Ok(())
@@ -235,14 +245,32 @@ impl Chunk<'_> {
         wanted: &[u32],
         mut visit: impl FnMut(DataPage<'_>, &Selected) -> Option<()>,
     ) -> Result<(), CorruptPage> {
+        let mut scratch = Vec::new();
+        self.each_stored_page_at(wanted, |page, selected| visit(page.decompress(&mut scratch)?, selected))
+    }
+
+    /// Whether any of the ascending rows `wanted` has a value. Decompresses nothing.
+    pub(crate) fn has_value_at(&self, wanted: &[u32]) -> Result<bool, CorruptPage> {
+        let mut has_value = false;
+        self.each_stored_page_at(wanted, |_, _| {
+            has_value = true;
+            Some(())
+        })?;
+        Ok(has_value)
+    }
+
+    fn each_stored_page_at(
+        &self,
+        wanted: &[u32],
+        mut visit: impl FnMut(StoredPage<'_>, &Selected) -> Option<()>,
+    ) -> Result<(), CorruptPage> {
         let mut by_page = wanted.chunk_by(|a, b| a / PAGE_ROWS == b / PAGE_ROWS);
         let pages = by_page.clone().map(|rows| (rows[0] / PAGE_ROWS) as usize);
         let mut selected = Selected::default();
-        let mut scratch = Vec::new();
         self.each_stored_page(pages, |page| {
             page.select(by_page.next()?, &mut selected)?;
             if !selected.rows.is_empty() {
-                visit(page.decompress(&mut scratch)?, &selected)?;
+                visit(page, &selected)?;
             }
             Some(())
         })
@@ -269,15 +297,16 @@ impl Chunk<'_> {
             return Err(bad);
         }
         let mut at: u32 = self.meta.dictionary.iter().map(PageMeta::len).sum();
-        let mut passed = 0;
-        for i in pages {
+        let (pages, mut passed, mut buffer) = (Vec::from_iter(pages), 0, ReadBuffer::default());
+        for (position, &i) in pages.iter().enumerate() {
             let page = known.get(i).ok_or(bad)?;
             at += known.get(passed..i).ok_or(bad)?.iter().map(PageMeta::len).sum::<u32>();
             passed = i + 1;
             let bad = CorruptPage::new(at, "data page");
             let first_row = i as u32 * PAGE_ROWS;
             let rows = PAGE_ROWS.min(self.rows - first_row);
-            let stored = self.stored(at, page, bad)?;
+            self.read_ahead(at, &pages[position..], &mut buffer).ok_or(bad)?;
+            let stored = self.stored(at, page, &mut buffer).ok_or(bad)?;
             let (levels, _) = stored.split_at_checked(page.levels as usize).ok_or(bad)?;
             if page.values > rows || (!self.optional && (page.values != rows || !levels.is_empty())) {
                 return Err(bad);
@@ -295,11 +324,28 @@ impl Chunk<'_> {
         Ok(())
     }
 
-    /// The CRC-checked bytes of the page whose header starts at `at`.
-    pub(crate) fn stored(&self, at: u32, page: &PageMeta, bad: CorruptPage) -> Result<&[u8], CorruptPage> {
+    /// Reads the first of `pages`, which starts at `at`, from a file, together with those that directly follow it.
+    fn read_ahead(&self, at: u32, pages: &[usize], buffer: &mut ReadBuffer) -> Option<()> {
+        let adjacent = pages
+            .iter()
+            .zip(*pages.first()?..)
+            .take_while(|(page, next)| *page == next);
+        let mut lengths = adjacent.map_while(|(page, _)| Some(self.meta.pages.get(*page)?.len() as usize));
+        let mut range = at as usize..at as usize + lengths.next()?;
+        if matches!(self.bytes, ChunkBytes::Fetched(_)) || buffer.has(&range) {
+            return Some(());
+        }
+        while let Some(length) = lengths.next().filter(|length| range.len() + length <= READ_AHEAD_BYTES) {
+            range.end += length;
+        }
+        self.bytes.get(range, buffer).map(drop)
+    }
+
+    /// The bytes of the page whose header starts at `at`; `None` unless they match their CRC.
+    pub(crate) fn stored<'s>(&'s self, at: u32, page: &PageMeta, buffer: &'s mut ReadBuffer) -> Option<&'s [u8]> {
         let start = at as usize + page.header as usize;
-        let stored = self.bytes.get(start..start + page.stored as usize).ok_or(bad)?;
-        (crc32(stored) == page.crc).then_some(stored).ok_or(bad)
+        let stored = self.bytes.get(start..start + page.stored as usize, buffer)?;
+        (crc32(stored) == page.crc).then_some(stored)
     }
 }
 
@@ -434,9 +480,14 @@ impl Plain {
                 rle::select(packed, *width, page.count, indexes, ids)
             }
             Self::Text(text) => {
-                let view = read_text(bytes, page.count)?;
-                indexes.iter().for_each(|at| text.push(view.view().get(*at)));
-                Some(())
+                let (mut c, mut wanted) = (ByteReader::new(bytes), indexes.iter().peekable());
+                for at in 0..page.count {
+                    let value = c.u32().and_then(|length| c.take(length as usize))?;
+                    while wanted.next_if_eq(&&at).is_some() {
+                        text.push(value);
+                    }
+                }
+                (c.is_empty() && wanted.peek().is_none()).then_some(())
             }
             Self::Numbers(values) if chunk.meta.encoding == Encoding::Split => {
                 split::pick(bytes, page.count, indexes, values)

@@ -148,7 +148,7 @@ pub fn column_chunk(data: &[u8]) {
         let form = forms[usize::from(*form) % forms.len()];
         let chunk = Chunk {
             meta: &meta,
-            bytes,
+            bytes: crate::local::ChunkBytes::Fetched(bytes),
             form,
             optional,
             rows,

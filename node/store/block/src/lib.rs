@@ -31,6 +31,7 @@ pub mod format;
 pub mod fuzzing;
 mod gather;
 mod index;
+pub mod local;
 pub mod locator;
 pub mod long_traces;
 pub mod merge;
@@ -58,6 +59,7 @@ pub use filter::{Filters, TraceFilter, TraceHash};
 pub use footer::{NamedSection, sections};
 pub use format::PAGE_ROWS;
 pub use index::{AttributeSummary, BlockIndex, Fence, GroupContents, Totals};
+pub use local::LocalFile;
 pub use merge::clustering::{Clustering, SpillFile};
 pub use merge::seam::{Separated, Separation, merge_separating};
 pub use merge::{

@@ -17,6 +17,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 
 use crate::error::{Error, Kind, Result};
+use crate::local::LocalFile;
 
 /// Two ranges closer than this are coalesced into one read. Ranges are read concurrently, so a gap saves only a request's
 /// price. It is less than a column with a byte for each row of a merged block, which a scan would otherwise read for nothing.
@@ -40,6 +41,12 @@ pub trait RangeReader: Debug + Send + Sync {
     /// Reports bytes that failed their checksums twice.
     fn damaged(&self, error: &Error) {
         let _ = error;
+    }
+
+    /// Opens the object's file, if this machine has one ([`crate::local`]).
+    fn open_local(&self, object: &str) -> Option<Arc<dyn LocalFile>> {
+        let _ = object;
+        None
     }
 }
 
@@ -215,6 +222,10 @@ impl RangeReader for JoiningReader {
 
     fn damaged(&self, error: &Error) {
         self.inner.damaged(error);
+    }
+
+    fn open_local(&self, object: &str) -> Option<Arc<dyn LocalFile>> {
+        self.inner.open_local(object)
     }
 }
 

@@ -30,6 +30,7 @@ use crate::error::{Error, Result};
 use crate::filter::Filters;
 use crate::format::PAGE_ROWS;
 use crate::index::BlockIndex;
+use crate::local::{ChunkBytes, LocalFile};
 use crate::page::ChunkMeta;
 use crate::range::{RangeReader, ReadAttempt, read_checked};
 use crate::rows::{SpanRows, Text};
@@ -182,13 +183,25 @@ impl Block {
         let parts = attempt.read(&self.reader, &self.object, &ranges).await?;
         let base = self.index.fences()[group].offset;
         let parts = ranges.iter().map(|r| r.start - base).zip(parts).collect();
-        Ok(RowGroup {
+        Ok(self.row_group_of(group, Source::Fetched(parts)))
+    }
+
+    /// A row group with all its columns, which reads each page from the object's file when it decodes it. `None` if this machine has
+    /// no such file. After any error, [fetch](Self::row_group) the columns instead ([`crate::local`]).
+    pub fn local_row_group(&self, group: usize) -> Option<RowGroup> {
+        self.index.fences().get(group)?;
+        let file = self.reader.open_local(&self.object)?;
+        Some(self.row_group_of(group, Source::Local(file)))
+    }
+
+    fn row_group_of(&self, group: usize, source: Source) -> RowGroup {
+        RowGroup {
             object: self.object.clone(),
             index: self.index.clone(),
             group,
-            parts,
+            source,
             tail_frames: Arc::default(),
-        })
+        }
     }
 
     /// The ids of the traces in a row group, ascending: one request for the dictionary page of the trace ids.
@@ -203,7 +216,7 @@ impl Block {
         let ids = |bytes: Bytes| {
             let chunk = Chunk {
                 meta: &meta,
-                bytes: &bytes,
+                bytes: ChunkBytes::Fetched(&bytes),
                 form: Field::TraceId.form(),
                 optional: false,
                 rows: fence.rows,
@@ -231,12 +244,23 @@ impl Block {
 
     /// The spans of a trace in one row group, in preorder; `None` if the row group does not hold it. Takes one request.
     pub async fn trace_in(&self, group: usize, trace: &TraceId) -> Result<Option<SpanRows>> {
-        self.read_row_group(group, Columns::All, |row_group| {
+        let read = |row_group: &RowGroup| {
             let rows = row_group.trace_rows(trace)?;
             rows.map(|rows| row_group.spans(rows)).transpose()
-        })
-        .await
+        };
+        match self.local_row_group(group).map(|local| read(&local)) {
+            Some(Ok(spans)) => Ok(spans),
+            Some(Err(_)) | None => self.read_row_group(group, Columns::All, read).await,
+        }
     }
+}
+
+/// Where the stored bytes of a [`RowGroup`] are.
+#[derive(Debug, Clone)]
+enum Source {
+    /// Offset in the row group and bytes, ascending.
+    Fetched(Vec<(u64, Bytes)>),
+    Local(Arc<dyn LocalFile>),
 }
 
 /// Fetched columns of one row group. Cloning shares the bytes.
@@ -245,8 +269,7 @@ pub struct RowGroup {
     object: Arc<str>,
     index: Arc<BlockIndex>,
     group: usize,
-    /// Offset in the row group and bytes, ascending.
-    parts: Vec<(u64, Bytes)>,
+    source: Source,
     /// Kept between the slices that a merge reads.
     tail_frames: Arc<Mutex<OpenFrames>>,
 }
@@ -263,7 +286,7 @@ impl RowGroup {
             object: object.clone(),
             index,
             group,
-            parts: vec![(0, bytes)],
+            source: Source::Fetched(vec![(0, bytes)]),
             tail_frames: Arc::default(),
         })
     }
@@ -288,19 +311,27 @@ impl RowGroup {
 
     /// Whether all of `columns` were fetched.
     pub fn has(&self, columns: &[usize]) -> bool {
-        columns.iter().all(|column| {
-            let Some(wanted) = self.index.chunk_range(self.group, *column) else {
-                return false;
-            };
-            self.parts
-                .iter()
-                .any(|(at, bytes)| *at <= u64::from(wanted.start) && u64::from(wanted.end) <= *at + bytes.len() as u64)
+        columns.iter().all(|column| self.chunk_bytes(*column).is_some())
+    }
+
+    fn chunk_bytes(&self, column: usize) -> Option<ChunkBytes<'_>> {
+        let range = self.index.chunk_range(self.group, column)?;
+        let start = u64::from(range.start);
+        Some(match &self.source {
+            Source::Local(file) => ChunkBytes::InFile(&**file, self.index.fences()[self.group].offset + start),
+            Source::Fetched(parts) => {
+                let (at, bytes) = parts[..parts.partition_point(|(at, _)| *at <= start)].last()?;
+                ChunkBytes::Fetched(bytes.get((start - at) as usize..)?.get(..range.len())?)
+            }
         })
     }
 
     /// Bytes fetched.
     pub fn bytes(&self) -> usize {
-        self.parts.iter().map(|(_, part)| part.len()).sum()
+        match &self.source {
+            Source::Fetched(parts) => parts.iter().map(|(_, part)| part.len()).sum(),
+            Source::Local(_) => 0,
+        }
     }
 
     /// The bytes of all fetched columns once they are decompressed.
@@ -350,18 +381,10 @@ impl RowGroup {
     /// Runs `read` on a column's chunk.
     pub(crate) fn chunk<T>(&self, column: usize, read: impl FnOnce(&Chunk<'_>) -> Result<T, CorruptPage>) -> Result<T> {
         let located = self.index.chunk(self.group, column);
-        let (start, meta) = located.ok_or_else(|| self.corrupt(column, 0, "page list"))?;
-        let (start, length) = (u64::from(start), meta.len());
-        let part = self
-            .parts
-            .partition_point(|(at, _)| *at <= start)
-            .checked_sub(1)
-            .map(|i| &self.parts[i]);
-        let bytes = part.and_then(|(at, bytes)| {
-            let from = (start - at) as usize;
-            bytes.get(from..from + length as usize)
-        });
-        let bytes = bytes.ok_or(Error::no_such("fetched column", column))?;
+        let (_, meta) = located.ok_or_else(|| self.corrupt(column, 0, "page list"))?;
+        let bytes = self
+            .chunk_bytes(column)
+            .ok_or(Error::no_such("fetched column", column))?;
         let schema = self.index.schema();
         let chunk = Chunk {
             meta: &meta,

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use model::column::nested::messages_of;
 use model::{Scope, ValueRef};
 
 use super::context::Context;
@@ -86,13 +85,10 @@ pub(super) fn rows(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, w
         })?;
         for column in columns {
             ctx.budget.check()?;
-            let stored = match &few {
-                // Events and links are decoded whole, so they are better cached whole.
-                Some(rows) if messages_of(column).is_none() => ctx
-                    .chunk
-                    .read_column(ColumnRead::at(column, rows).with_reuse(Reuse::Once))?,
-                _ => ctx.chunk.read_column(ColumnRead::all(column).with_reuse(Reuse::Once))?,
-            };
+            let read = few
+                .as_ref()
+                .map_or(ColumnRead::all(column), |rows| ColumnRead::at(column, rows));
+            let stored = ctx.chunk.read_column(read.with_reuse(Reuse::Once))?;
             let group = Group {
                 columns: ctx.checked(stored)?,
                 logical_type: LogicalType::Plain,

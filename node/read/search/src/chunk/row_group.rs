@@ -2,7 +2,7 @@
 //!
 //! A column is fetched on first use, so a filter that matches nothing costs only its own column. Columns that the query
 //! announces ([`Chunk::expect`]) are prefetched together. Decoded columns are kept while the chunk lives, and in the
-//! [`Caches`] for other queries.
+//! [`Caches`] for other queries. If the block lies on this machine, nothing is fetched: the decoders read its pages ([`block::local`]).
 //!
 //! A chunk charges each of the file's columns once, wherever its bytes or values come from, so that a query costs the
 //! same however warm the caches are.
@@ -24,7 +24,7 @@ mod trees;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use block::{Columns, Fence, Field, RowGroup};
@@ -41,7 +41,7 @@ use query::value::Static;
 use shard::read::blocks::OpenBlock;
 
 pub(crate) use self::prefetch::prefetch_all;
-pub(crate) use self::pruning::traces_in_row_group;
+pub(crate) use self::pruning::{is_among_groups_of, traces_in_row_group};
 use self::stored::Stored;
 use self::together::Fetching;
 pub(crate) use self::together::read_together;
@@ -104,6 +104,8 @@ pub struct RowGroupChunk {
     /// Prefetched, undecoded columns: their numbers in the file, and their bytes.
     prefetched: Mutex<Vec<(Vec<usize>, RowGroup)>>,
     fetching: Mutex<Fetching>,
+    /// Set once the block has proved to have no local file, or a read of that file has failed.
+    is_remote: AtomicBool,
     fetched: AtomicU64,
     fetches: AtomicU64,
     /// The file's columns in the order of their use, with repetitions: a cached part remembers those that it came from.
@@ -131,6 +133,7 @@ impl RowGroupChunk {
             tail_requests: AtomicUsize::new(0),
             prefetched: Mutex::default(),
             fetching: Mutex::default(),
+            is_remote: AtomicBool::new(false),
             fetched: AtomicU64::new(0),
             fetches: AtomicU64::new(0),
             used: Mutex::default(),
@@ -247,7 +250,17 @@ impl RowGroupChunk {
 
     /// Fetches and decodes columns. Retries the fetch once if they are corrupt.
     fn fetch<T>(&self, columns: &[usize], decode: impl Fn(&RowGroup) -> block::Result<T>) -> query::Result<T> {
-        let (fetched, _decoding) = self.fetch_for_decoding(columns)?;
+        self.use_columns(columns)?;
+        if let Some(local) = self.local() {
+            let _decoding = self.reserve_decoding(&local, columns)?;
+            if let Ok(decoded) = decode(&local) {
+                self.fetches.fetch_add(1, Ordering::Relaxed);
+                return Ok(decoded);
+            }
+            self.is_remote.store(true, Ordering::Relaxed);
+        }
+        let fetched = self.fetch_bytes(columns)?;
+        let _decoding = self.reserve_decoding(&fetched, columns)?;
         match decode(&fetched) {
             Err(error) if error.kind() == block::Kind::Corrupt => {
                 let again = decode(&self.fetch_bytes_again(columns)?);
@@ -258,18 +271,23 @@ impl RowGroupChunk {
         }
     }
 
-    /// Apart from the generic [`Self::fetch`], so that the read is compiled once.
-    fn fetch_for_decoding(&self, columns: &[usize]) -> query::Result<(RowGroup, Reservation)> {
-        let fetched = self.fetch_bytes(columns)?;
-        let decoding = self
-            .fetch_context
-            .budget
-            .reserve(fetched.decoding_bytes(Columns::Some(columns)))?;
-        Ok((fetched, decoding))
+    /// The row group in the block's local file. It is opened for each use, because a join holds thousands of chunks.
+    fn local(&self) -> Option<RowGroup> {
+        if self.is_remote.load(Ordering::Relaxed) {
+            return None;
+        }
+        let local = self.block.block().local_row_group(self.group);
+        self.is_remote.store(local.is_none(), Ordering::Relaxed);
+        local
     }
 
+    fn reserve_decoding(&self, row_group: &RowGroup, columns: &[usize]) -> query::Result<Reservation> {
+        let bytes = row_group.decoding_bytes(Columns::Some(columns));
+        self.fetch_context.budget.reserve(bytes)
+    }
+
+    /// Apart from the generic [`Self::fetch`], so that the read is compiled once.
     fn fetch_bytes(&self, columns: &[usize]) -> query::Result<RowGroup> {
-        self.use_columns(columns)?;
         let is_prefetched = |(_, prefetched): &&(Vec<usize>, RowGroup)| prefetched.has(columns);
         let prefetched = self.prefetched.lock().iter().find(is_prefetched).cloned();
         match prefetched {
@@ -310,7 +328,7 @@ impl RowGroupChunk {
             },
             Stored::Owner(field, owners) => self.owner_column(field, &owners, None),
             Stored::ScopeText(number) => self.scope_text(column, number, None),
-            Stored::Nested(field) => self.read_nested(field, column),
+            Stored::Nested(field) => self.read_nested(field, column, None),
             Stored::Unfinished => self.read_unfinished(),
             Stored::Absent | Stored::TraceId => Ok(Vec::new()),
         }
@@ -425,8 +443,9 @@ impl RowGroupChunk {
             }
             Stored::Owner(field, owners) => self.owner_column(field, &owners, Some(rows))?,
             Stored::ScopeText(number) => self.scope_text(column, number, Some(rows))?,
+            Stored::Nested(field) => self.read_nested(field, column, Some(rows))?,
             Stored::Absent => Vec::new(),
-            Stored::Nested(_) | Stored::Unfinished | Stored::TraceId => return Ok(None),
+            Stored::Unfinished | Stored::TraceId => return Ok(None),
         }))
     }
 }
@@ -496,6 +515,9 @@ impl Chunk for RowGroupChunk {
             return Ok(());
         }
         self.charge(&uncharged)?;
+        if self.local().is_some() {
+            return Ok(());
+        }
         let columns = self.missing_columns(expected, &[])?;
         if columns.len() > 1 {
             let fetched = self.fetch_or_defer(&columns)?;

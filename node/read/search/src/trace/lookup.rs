@@ -241,7 +241,10 @@ impl<'a> Lookup<'a> {
 
     async fn read_group(self, open: &OpenBlock, group: usize) -> block::Result<Option<SpanRows>> {
         let read = |row_group: &RowGroup| self.spans(row_group);
-        open.block().read_row_group(group, Columns::All, read).await
+        match open.block().local_row_group(group).map(|local| read(&local)) {
+            Some(Ok(spans)) => Ok(spans),
+            Some(Err(_)) | None => open.block().read_row_group(group, Columns::All, read).await,
+        }
     }
 
     fn spans(self, row_group: &RowGroup) -> block::Result<Option<SpanRows>> {

@@ -27,6 +27,7 @@ mod joins;
 mod late_spans;
 mod leadership;
 mod live_scans;
+mod local_files;
 mod long_searches;
 mod long_traces;
 mod model_usage;

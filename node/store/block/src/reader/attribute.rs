@@ -8,7 +8,7 @@ use model::column::{Column, Dict, OwnedValues};
 use model::{Scope, Value, ValueRef, ValueType};
 
 use super::RowGroup;
-use crate::decode::{Chunk, CorruptPage, DataPage, Dictionary};
+use crate::decode::{Chunk, CorruptPage, DataPage};
 use crate::error::Result;
 use crate::format::PAGE_ROWS;
 use crate::index::BlockIndex;
@@ -155,10 +155,22 @@ impl RowGroup {
     }
 }
 
+/// A longer dictionary takes more time to decompress than it takes to check whether some rows have a value at all.
+const SEARCHED_AT_ONCE_BYTES: u32 = 16 << 10;
+
 /// False only if no string of `rows`, or else of the chunk, contains the needle.
 fn may_contain(chunk: &Chunk<'_>, rows: Option<&[u32]>, finder: &Finder<'_>) -> Result<bool, CorruptPage> {
-    if let Some(dictionary) = chunk.dictionary()? {
-        return Ok(!matches!(dictionary, Dictionary::Text(text) if finder.find(&text.bytes).is_none()));
+    let has_long_dictionary = chunk
+        .meta
+        .dictionary
+        .is_some_and(|page| page.plain > SEARCHED_AT_ONCE_BYTES);
+    if let Some(rows) = rows.filter(|_| has_long_dictionary && chunk.optional)
+        && !chunk.has_value_at(rows)?
+    {
+        return Ok(false);
+    }
+    if let Some(is_found) = chunk.with_dictionary_page(|entries, _| Some(finder.find(entries).is_some()))? {
+        return Ok(is_found);
     }
     let mut is_found = false;
     let mut search = |page: DataPage<'_>| {

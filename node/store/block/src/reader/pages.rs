@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::TraceId;
 use model::column::OwnedValues;
 
-use super::{Block, RowGroup};
+use super::{Block, RowGroup, Source};
 use crate::error::{Error, Result};
 use crate::format::PAGE_ROWS;
 use crate::range::ReadAttempt;
@@ -14,6 +14,13 @@ use crate::schema::Field;
 
 /// In file order.
 const FIELDS: [Field; 3] = [Field::TraceId, Field::TraceStart, Field::Start];
+
+struct WantedPages {
+    /// For each of [`FIELDS`]: its offset in the row group, its length, and its positions in `ranges`.
+    columns: Vec<(u64, usize, Range<usize>)>,
+    /// The pages in the object.
+    ranges: Vec<Range<u64>>,
+}
 
 impl RowGroup {
     fn identify(&self, rows: &[u32]) -> Result<Vec<(TraceId, u64)>> {
@@ -31,27 +38,22 @@ impl RowGroup {
 impl Block {
     /// The trace and the start of each of the ascending `rows` of a row group, and the bytes that were read for them.
     pub async fn identify(&self, group: usize, rows: &[u32]) -> Result<(Vec<(TraceId, u64)>, u64)> {
-        let first = self.try_identify(group, rows, ReadAttempt::First).await;
-        if !ReadAttempt::First.should_retry(&self.reader, &first) {
-            return first;
+        let pages = self.wanted_pages(group, rows)?;
+        let bytes = pages.ranges.iter().map(|range| range.end - range.start).sum();
+        if let Some(Ok(found)) = self.local_row_group(group).map(|local| local.identify(rows)) {
+            return Ok((found, bytes));
         }
-        let again = self.try_identify(group, rows, ReadAttempt::Again).await;
-        self.report(&again);
-        again
+        let pages = &pages;
+        let fetch = |attempt| async move { self.fetch_pages(group, pages, attempt).await?.identify(rows) };
+        let mut found = fetch(ReadAttempt::First).await;
+        if ReadAttempt::First.should_retry(&self.reader, &found) {
+            found = fetch(ReadAttempt::Again).await;
+            self.report(&found);
+        }
+        Ok((found?, bytes))
     }
 
-    async fn try_identify(
-        &self,
-        group: usize,
-        rows: &[u32],
-        attempt: ReadAttempt,
-    ) -> Result<(Vec<(TraceId, u64)>, u64)> {
-        let (fetched, bytes) = self.fetch_pages(group, rows, attempt).await?;
-        Ok((fetched.identify(rows)?, bytes))
-    }
-
-    /// The columns of [`FIELDS`] with zeros in place of the other pages, whose checksums would fail if they were decoded.
-    async fn fetch_pages(&self, group: usize, rows: &[u32], attempt: ReadAttempt) -> Result<(RowGroup, u64)> {
+    fn wanted_pages(&self, group: usize, rows: &[u32]) -> Result<WantedPages> {
         let missing = || Error::no_such("row group", group);
         let base = self.index.fences().get(group).ok_or_else(missing)?.offset;
         let (mut columns, mut ranges) = (Vec::new(), Vec::<Range<u64>>::new());
@@ -66,21 +68,20 @@ impl Block {
             }
             columns.push((u64::from(start), meta.len() as usize, before..ranges.len()));
         }
-        let pages = attempt.read(&self.reader, &self.object, &ranges).await?;
-        let parts = columns.into_iter().map(|(start, length, own)| {
-            let mut column = vec![0; length];
-            for (range, page) in ranges.iter().zip(&pages).take(own.end).skip(own.start) {
+        Ok(WantedPages { columns, ranges })
+    }
+
+    /// The columns of [`FIELDS`] with zeros in place of the other pages, whose checksums would fail if they were decoded.
+    async fn fetch_pages(&self, group: usize, wanted: &WantedPages, attempt: ReadAttempt) -> Result<RowGroup> {
+        let base = self.index.fences()[group].offset;
+        let pages = attempt.read(&self.reader, &self.object, &wanted.ranges).await?;
+        let parts = wanted.columns.iter().map(|(start, length, own)| {
+            let mut column = vec![0; *length];
+            for (range, page) in wanted.ranges.iter().zip(&pages).take(own.end).skip(own.start) {
                 column[(range.start - base - start) as usize..][..page.len()].copy_from_slice(page);
             }
-            (start, Bytes::from(column))
+            (*start, Bytes::from(column))
         });
-        let fetched = RowGroup {
-            object: self.object.clone(),
-            index: self.index.clone(),
-            group,
-            parts: parts.collect(),
-            tail_frames: Default::default(),
-        };
-        Ok((fetched, pages.iter().map(|page| page.len() as u64).sum()))
+        Ok(self.row_group_of(group, Source::Fetched(parts.collect())))
     }
 }

@@ -12,6 +12,7 @@ use super::RowGroup;
 use crate::decode::{Chunk, CorruptPage, Decoded, Dictionary, Plain};
 use crate::error::Result;
 use crate::format::{PAGE_ROWS, WHOLE_PAGE_BYTES_MAX, page_stored_min};
+use crate::local::ReadBuffer;
 use crate::page::PageMeta;
 use crate::rle;
 use crate::rows::{Sparse, Text};
@@ -106,12 +107,18 @@ pub(super) fn long_texts(chunk: &Chunk<'_>, rows: &Range<u32>) -> Result<Option<
             used.sort_unstable();
             used.dedup();
             let entries = 0..used.last().map_or(0, |last| last + 1);
-            let read = each_value(page, chunk.stored(0, page, bad)?, entries, |id, value| {
-                if used.binary_search(&id).is_ok() {
-                    text.push(value);
-                }
-                Some(())
-            });
+            let mut buffer = ReadBuffer::default();
+            let read = each_value(
+                page,
+                chunk.stored(0, page, &mut buffer).ok_or(bad)?,
+                entries,
+                |id, value| {
+                    if used.binary_search(&id).is_ok() {
+                        text.push(value);
+                    }
+                    Some(())
+                },
+            );
             read.ok_or(bad)?;
             ids.iter_mut()
                 .for_each(|id| *id = used.partition_point(|used| used < id) as u32);
@@ -132,14 +139,15 @@ fn stream(chunk: &Chunk<'_>, wanted: &Range<u32>, visit: Visit<'_>) -> Result<()
     if chunk.meta.pages.len() as u32 != chunk.rows.div_ceil(PAGE_ROWS) {
         return Err(CorruptPage::new(0, "page list"));
     }
-    let mut at = 0;
+    let (mut at, mut buffer) = (0, ReadBuffer::default());
     for (page, first) in chunk.meta.pages.iter().zip((0..).step_by(PAGE_ROWS as usize)) {
         let (rows, bad) = (
             first..chunk.rows.min(first + PAGE_ROWS),
             CorruptPage::new(at, "data page"),
         );
         if rows.start < wanted.end && wanted.start < rows.end {
-            stream_page(page, chunk.stored(at, page, bad)?, rows, wanted, visit).ok_or(bad)?;
+            let stored = chunk.stored(at, page, &mut buffer).ok_or(bad)?;
+            stream_page(page, stored, rows, wanted, visit).ok_or(bad)?;
         }
         at += page.len();
     }

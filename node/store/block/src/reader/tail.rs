@@ -14,6 +14,7 @@ use super::RowGroup;
 use crate::clustered::{OpenFrames, PREFIX_BYTES};
 use crate::decode::{CorruptPage, Plain};
 use crate::error::Result;
+use crate::local::ReadBuffer;
 use crate::rows::{Builder, Sparse, Text};
 use crate::schema::Field;
 
@@ -63,7 +64,11 @@ impl RowGroup {
         }
         let (finder, mut entries) = (Finder::new(needle), Text::default());
         self.chunk(Field::Tail.ordinal(), |chunk| {
-            let frames = rows.map_or_else(|| chunk.frames(), |rows| chunk.frames_at(rows))?;
+            let mut buffer = ReadBuffer::default();
+            let frames = match rows {
+                Some(rows) => chunk.frames_at(rows, &mut buffer)?,
+                None => chunk.frames(&mut buffer)?,
+            };
             frames.iter().try_for_each(|frame| {
                 frame.decompress(&mut entries)?;
                 let visited =

@@ -7,6 +7,7 @@ mod corpus;
 mod corruption;
 mod foreign;
 mod llm_messages;
+mod local_files;
 mod merge;
 mod old_blocks;
 mod old_trace_indexes;

@@ -78,6 +78,28 @@ fn a_search_of_some_rows_skips_the_pages_and_frames_of_the_others() {
 }
 
 #[test]
+fn a_long_dictionary_is_searched_only_for_rows_with_a_value() {
+    let mut spans = sample_spans(9_000);
+    for (number, owned) in spans.iter_mut().enumerate().step_by(2) {
+        let mut statement = owned.span.attributes[0].clone();
+        statement.key = "statement".into();
+        let text = format!("select {} from orders", "id, ".repeat(number % 200));
+        statement.value.as_mut().unwrap().value = Some(Value::StringValue(text));
+        owned.span.attributes.push(statement);
+    }
+    let (bytes, summary) = write(&[(&tenant("acme"), &[&table(&spans)])]);
+    let block = open(&bytes, &summary, 0).unwrap();
+    let group = wait(block.row_group(0, Columns::All)).unwrap();
+    let columns = RowGroup::searched_columns(block.index(), 0, b"orders", |_| true);
+    for row in 0..20 {
+        let keys = group.span_keys_at(Some(&[row]), &columns, (b"orders", true), &|_| true);
+        let values = group.attribute_at(b"statement", &[row]).unwrap();
+        let has_value = values.iter().any(|column| !column.view().values.is_empty());
+        assert_eq!(keys.unwrap().contains(b"statement".as_slice()), has_value, "{row}");
+    }
+}
+
+#[test]
 fn a_substring_that_no_resource_has_does_not_hide_the_next_one() {
     let (bytes, summary) = write(&[(&tenant("acme"), &[&table(&sample_spans(10))])]);
     let block = open(&bytes, &summary, 0).unwrap();

@@ -3,12 +3,13 @@
 //! A miss is left to a thread that may block. Handing a read to another thread and waiting for it costs more than
 //! copying a column out of memory, and on a busy node the kernel may take milliseconds to let both run.
 
+use std::fs::File;
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use block::{Error, RangeReader};
+use block::{Error, LocalFile, RangeReader};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
@@ -35,7 +36,7 @@ impl PageCache {
     pub(crate) fn read(&self, file: &Path, range: &Range<u64>) -> Option<Vec<u8>> {
         let length = range.end.checked_sub(range.start)?;
         let mut bytes = vec![0; usize::try_from(length).ok()?];
-        match read_now(file, range.start, &mut bytes) {
+        match File::open(file).and_then(|file| read_now(&file, range.start, &mut bytes)) {
             Ok(true) => Some(bytes),
             Ok(false) => None,
             Err(error) => {
@@ -45,20 +46,34 @@ impl PageCache {
             }
         }
     }
+
+    /// Opens a file for a reader of single pages. `None` if it is missing.
+    pub(crate) fn open(&self, file: &Path) -> Option<Arc<dyn LocalFile>> {
+        let file = self.may_read(&[]).then(|| File::open(file).ok())??;
+        Some(Arc::new(OpenFile(file)))
+    }
+}
+
+#[derive(Debug)]
+struct OpenFile(File);
+
+impl LocalFile for OpenFile {
+    fn read_now(&self, offset: u64, bytes: &mut [u8]) -> bool {
+        read_now(&self.0, offset, bytes).unwrap_or(false)
+    }
 }
 
 /// Reads without blocking; returns whether all of `bytes` were filled.
 #[cfg(target_os = "linux")]
-fn read_now(file: &Path, start: u64, bytes: &mut [u8]) -> std::io::Result<bool> {
+fn read_now(file: &File, start: u64, bytes: &mut [u8]) -> std::io::Result<bool> {
     use std::io::IoSliceMut;
 
     use rustix::io::{ReadWriteFlags, preadv2};
 
-    let file = std::fs::File::open(file)?;
     let mut done = 0;
     while done < bytes.len() {
         let rest = &mut [IoSliceMut::new(&mut bytes[done..])];
-        match preadv2(&file, rest, start + done as u64, ReadWriteFlags::NOWAIT)? {
+        match preadv2(file, rest, start + done as u64, ReadWriteFlags::NOWAIT)? {
             0 => return Ok(false),
             read => done += read,
         }
@@ -67,7 +82,7 @@ fn read_now(file: &Path, start: u64, bytes: &mut [u8]) -> std::io::Result<bool> 
 }
 
 #[cfg(not(target_os = "linux"))]
-fn read_now(_: &Path, _: u64, _: &mut [u8]) -> std::io::Result<bool> {
+fn read_now(_: &File, _: u64, _: &mut [u8]) -> std::io::Result<bool> {
     Err(std::io::ErrorKind::Unsupported.into())
 }
 
@@ -88,19 +103,22 @@ impl CachedFileReader {
             page_cache: PageCache::default(),
         }
     }
+
+    /// `None` for a name that escapes the directory. It is passed to the store, which refuses it.
+    fn file_of(&self, object: &str) -> Option<PathBuf> {
+        let is_inside = Path::new(object)
+            .components()
+            .all(|part| matches!(part, Component::Normal(_)));
+        is_inside.then(|| self.folder.join(object))
+    }
 }
 
 impl RangeReader for CachedFileReader {
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
         Box::pin(async move {
-            let file = self.folder.join(&**object);
-            let read = |range| self.page_cache.read(&file, range).map(Bytes::from);
-            // Names that escape the directory are passed to the store, which refuses them.
-            let is_inside = Path::new(&**object)
-                .components()
-                .all(|part| matches!(part, Component::Normal(_)));
-            let may_read = is_inside && self.page_cache.may_read(ranges);
-            match may_read.then(|| ranges.iter().map(read).collect()).flatten() {
+            let file = self.file_of(object).filter(|_| self.page_cache.may_read(ranges));
+            let read = |range| self.page_cache.read(file.as_ref()?, range).map(Bytes::from);
+            match ranges.iter().map(read).collect() {
                 Some(read) => Ok(read),
                 None => self.inner.read(object, ranges).await,
             }
@@ -117,6 +135,10 @@ impl RangeReader for CachedFileReader {
 
     fn damaged(&self, error: &Error) {
         self.inner.damaged(error);
+    }
+
+    fn open_local(&self, object: &str) -> Option<Arc<dyn LocalFile>> {
+        self.page_cache.open(&self.file_of(object)?)
     }
 }
 

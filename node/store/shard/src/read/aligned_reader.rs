@@ -133,6 +133,10 @@ impl RangeReader for AlignedReader {
     fn damaged(&self, error: &block::Error) {
         self.inner.damaged(error);
     }
+
+    fn open_local(&self, object: &str) -> Option<Arc<dyn block::LocalFile>> {
+        self.inner.open_local(object)
+    }
 }
 
 #[cfg(test)]

@@ -250,6 +250,10 @@ impl RangeReader for CircuitBreakerReader {
         tracing::error!(error = error as &dyn std::error::Error, "stored bytes are damaged");
         self.inner.damaged(error);
     }
+
+    fn open_local(&self, object: &str) -> Option<Arc<dyn block::LocalFile>> {
+        self.inner.open_local(object)
+    }
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use block::RangeReader;
+use block::{LocalFile, RangeReader};
 use bytes::Bytes;
 use catalog::{CatalogView, ObjectId};
 use parking_lot::Mutex;
@@ -458,6 +458,11 @@ impl RangeStore for RangesOnDisk {
         if let Some(id) = Store::object_of_key(object) {
             self.files.copies.remove(id);
         }
+    }
+
+    fn open(&self, object: &str) -> Option<Arc<dyn LocalFile>> {
+        let copy = self.files.copies.get(Store::object_of_key(object)?)?;
+        copy.open(&self.page_cache)
     }
 }
 

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use block::{Error, RangeReader};
+use block::{Error, LocalFile, RangeReader};
 use bytes::Bytes;
 use catalog::CatalogView;
 use futures::FutureExt as _;
@@ -90,6 +90,12 @@ pub trait RangeStore: Debug + Send + Sync {
 
     /// Removes a range whose bytes turned out to be damaged.
     fn remove(&self, object: &Arc<str>, range: &Range<u64>);
+
+    /// Opens the whole object, if the store has it as a file.
+    fn open(&self, object: &str) -> Option<Arc<dyn LocalFile>> {
+        let _ = object;
+        None
+    }
 }
 
 /// A read-through cache: misses in `S` are read from another reader and stored in `S`.
@@ -155,5 +161,11 @@ impl<S: RangeStore> RangeReader for CachingReader<S> {
 
     fn damaged(&self, error: &Error) {
         self.inner.damaged(error);
+    }
+
+    fn open_local(&self, object: &str) -> Option<Arc<dyn LocalFile>> {
+        let own = self.ranges.open(object);
+        self.stats.hits.fetch_add(own.is_some().into(), Ordering::Relaxed);
+        own.or_else(|| self.inner.open_local(object))
     }
 }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use query::source::{ColumnRef, ValueTest};
 
 use super::owners::KeptValues;
+use super::pruning::GroupsOfTraces;
 use super::{RowGroupChunk, read_error};
 use crate::caches::names::{self, NameList, NameListKey};
 use crate::chunk::owner_values::OwnerValues;
@@ -18,13 +19,15 @@ use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, nested};
 /// The cached attribute keys, by row group and scope.
 type CachedKeys = HashMap<(usize, Scope), NameListKey>;
 
-/// Maximum number of lists of strings cached per block; the index bounds each to 64 KiB.
-const LISTS_MAX: usize = 8;
+/// The lists of strings that are cached for a block: those of all its columns, which a condition on any attribute tests in turn, and
+/// as many of its tail. The index bounds their bytes together.
+const LISTS_MAX: usize = 2 * block::format::ATTRIBUTE_COLUMNS_MAX;
 
 /// Attached to an open block, and shared by all its row groups.
 #[derive(Debug, Default)]
 pub(super) struct AttributeCache {
     pub(super) owner_values: Mutex<KeptValues>,
+    pub(super) split_groups: Mutex<GroupsOfTraces>,
     listed_texts: Mutex<HashMap<ColumnRef, Option<Arc<Dict>>>>,
     keys: Mutex<CachedKeys>,
     services_are_strings: OnceLock<bool>,
@@ -115,11 +118,10 @@ impl RowGroupChunk {
             }
             _ => return Ok(keys),
         };
-        Ok(keys
-            .iter()
-            .filter(|key| kept.contains(key.as_bytes()))
-            .cloned()
-            .collect())
+        let position = |key: &Vec<u8>| keys.binary_search_by(|known| known.as_bytes().cmp(key)).ok();
+        let mut positions = Vec::from_iter(kept.iter().filter_map(position));
+        positions.sort_unstable();
+        Ok(positions.into_iter().map(|at| Arc::clone(&keys[at])).collect())
     }
 
     /// See [`query::source::Chunk::attribute_key_list`].

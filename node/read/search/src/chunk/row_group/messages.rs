@@ -104,8 +104,13 @@ impl RowGroupChunk {
         keys.map_err(|error| corrupt("attributes of a block", error))
     }
 
-    /// Decodes a column of the events or links in `field`.
-    pub(super) fn read_nested(&self, field: Field, column: &ColumnRef) -> query::Result<Vec<Column>> {
+    /// Decodes a column of the events or links in `field`, at the ascending `rows` or else at all.
+    pub(super) fn read_nested(
+        &self,
+        field: Field,
+        column: &ColumnRef,
+        rows: Option<&[u32]>,
+    ) -> query::Result<Vec<Column>> {
         if let ColumnRef::Attribute(scope, key) = column
             && !self.nested_keys(*scope)?.contains(key)
         {
@@ -113,11 +118,17 @@ impl RowGroupChunk {
         }
         let messages = self.fetch_fields(&[field], |row_group| {
             if field != Field::Events || !row_group.is_streamed(field) {
-                return whole_messages(row_group, field).map(Ok);
+                return whole_messages(row_group, field, rows).map(Ok);
             }
-            self.stream(row_group, field, Messages::with_capacity, |kept, row, events| {
-                kept.push_events_for(column, row, events)
-            })
+            self.stream(
+                row_group,
+                field,
+                Messages::with_capacity,
+                |kept, row, events| match rows.is_none_or(|rows| rows.binary_search(&row).is_ok()) {
+                    true => kept.push_events_for(column, row, events),
+                    false => Ok(0),
+                },
+            )
         })??;
         let starts = match column {
             ColumnRef::EventTimeSinceStart => self.read_column(ColumnRead::all(&ColumnRef::Start))?,
@@ -134,7 +145,7 @@ impl RowGroupChunk {
     fn keys_in(&self, field: Field, list: impl Fn(RawRows<'_>) -> ListedKeys) -> query::Result<ListedKeys> {
         self.fetch_fields(&[field], |row_group| {
             if !row_group.is_streamed(field) {
-                return Ok(list(whole_messages(row_group, field)?.raw()));
+                return Ok(list(whole_messages(row_group, field, None)?.raw()));
             }
             let mut keys = nested::Keys::default();
             row_group.each_row(field, &(0..row_group.len() as u32), |row, bytes| {
@@ -167,8 +178,11 @@ fn streamed_tail_bytes(row_group: &RowGroup) -> block::Result<usize> {
     Ok(bytes)
 }
 
-fn whole_messages(row_group: &RowGroup, field: Field) -> block::Result<Messages> {
-    let column = row_group.column(field.ordinal())?;
+fn whole_messages(row_group: &RowGroup, field: Field, rows: Option<&[u32]>) -> block::Result<Messages> {
+    let column = match rows {
+        Some(rows) => row_group.column_at(field.ordinal(), rows)?,
+        None => row_group.column(field.ordinal())?,
+    };
     let rows = column.rows.unwrap_or_else(|| (0..row_group.len() as u32).collect());
     let (offsets, bytes) = plain_bytes(column.values);
     Ok(Messages { rows, offsets, bytes })

@@ -26,6 +26,9 @@ impl RowGroupChunk {
     /// Fetches with one round trip the file's `others` columns, and those that are missing for `expected` at `rows`.
     pub(super) fn prefetch(&self, expected: &Expected, rows: &[u32], others: &[usize]) -> query::Result<()> {
         self.charge(&self.uncharged_columns(expected)?)?;
+        if self.local().is_some() {
+            return Ok(());
+        }
         let mut columns = self.missing_columns(expected, rows)?;
         columns.extend(others.iter().filter(|column| !self.is_prefetched(**column)));
         if columns.is_empty() {

@@ -1,9 +1,10 @@
 //! Row group pruning: evaluates predicates on the block's index and Bloom filters, without reading
 //! a column.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use block::{AttributeKey, GroupContents, RowGroup};
+use hashbrown::HashSet;
 use model::column::DictView;
 use model::{Scope, TraceId, Value, ValueType};
 use query::source::{ColumnRef, Distinct};
@@ -11,6 +12,25 @@ use query::value::{Static, Status};
 use shard::read::blocks::OpenBlock;
 
 use super::RowGroupChunk;
+use super::attributes::AttributeCache;
+
+/// The set of traces that was last located in a block, and its row groups.
+#[derive(Debug, Default)]
+pub(super) struct GroupsOfTraces(Weak<HashSet<TraceId>>, HashSet<usize>);
+
+/// Whether `group` is among the row groups that `locate` finds for `traces`. Queries of the same blocks share their set of split
+/// traces, so the block remembers the answer.
+pub(crate) fn is_among_groups_of(
+    traces: &Arc<HashSet<TraceId>>,
+    (block, group): (&OpenBlock, usize),
+    locate: impl FnOnce() -> HashSet<usize>,
+) -> bool {
+    let mut known = block.attachment::<AttributeCache>().split_groups.lock();
+    if known.0.as_ptr() != Arc::as_ptr(traces) {
+        *known = GroupsOfTraces(Arc::downgrade(traces), locate());
+    }
+    known.1.contains(&group)
+}
 
 /// The part of the sorted list `traces` that may be in a row group: empty if its index and filter exclude all of it.
 pub(crate) fn traces_in_row_group<'h>(traces: &'h [TraceId], block: &OpenBlock, group: usize) -> &'h [TraceId] {

@@ -40,7 +40,7 @@ fn encode(tail: &Sparse) -> EncodedChunk {
 fn chunk(encoded: &EncodedChunk) -> Chunk<'_> {
     Chunk {
         meta: &encoded.meta,
-        bytes: &encoded.bytes,
+        bytes: block::local::ChunkBytes::Fetched(&encoded.bytes),
         form: Form::Bytes,
         optional: true,
         rows: ROWS,

@@ -165,8 +165,8 @@ impl Pruning {
         })
     }
 
-    /// Fetches all columns of a row group into the cache if it has a rare word. A search would otherwise wait in turn for the
-    /// filter's columns, the trace ids and the columns of results. The scan reports any error.
+    /// Fetches all columns of a row group into the cache if it has a rare word and is not on this machine. A search would otherwise
+    /// wait in turn for the filter's columns, the trace ids and the columns of results. The scan reports any error.
     pub fn prefetch(
         &self,
         id: BlockId,
@@ -174,7 +174,8 @@ impl Pruning {
         group: usize,
     ) -> Option<impl Future<Output = ()> + use<>> {
         self.mask(id, group)
-            .filter(|mask| self.is_rare && self.holds(&self.sought.trace, *mask))?;
+            .filter(|mask| self.is_rare && self.holds(&self.sought.trace, *mask))
+            .filter(|_| block.block().local_row_group(group).is_none())?;
         let (block, columns) = (Arc::clone(block), Vec::from_iter(0..block.index().schema().len()));
         Some(async move { _ = block.block().row_group(group, Columns::Some(&columns)).await })
     }

@@ -135,4 +135,8 @@ impl RangeReader for FallbackReader {
         }
         self.bucket.damaged(error);
     }
+
+    fn open_local(&self, object: &str) -> Option<Arc<dyn block::LocalFile>> {
+        self.bucket.open_local(object)
+    }
 }

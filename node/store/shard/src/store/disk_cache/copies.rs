@@ -4,8 +4,9 @@
 //! <dir>/<object id>.copy   the object's bytes
 //! <dir>/<object id>.sums   32 bits of the xxh3-64 of each page of them
 //! ```
-//! Invariants: no byte is returned unless its page matches its sum, so neither file has to be synced. A copy that fails once is
-//! deleted. The oldest objects are evicted first.
+//! Invariants: no range is returned unless its pages match their sums, so neither file has to be synced. A reader of the open file
+//! checks the block's own checksums instead, and asks for the range if they fail. A copy that fails once is deleted. The oldest
+//! objects are evicted first.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -150,6 +151,10 @@ impl Copies {
 }
 
 impl ObjectCopy {
+    pub(super) fn open(&self, page_cache: &PageCache) -> Option<Arc<dyn block::LocalFile>> {
+        page_cache.open(&self.file)
+    }
+
     /// The ranges, if all their pages are in the kernel's cache and intact.
     pub(super) fn read_now(&self, page_cache: &PageCache, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
         let read = |range| self.verified(range, |pages| page_cache.read(&self.file, pages));
