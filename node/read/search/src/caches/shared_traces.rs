@@ -8,6 +8,7 @@ use block::TraceFilter;
 use catalog::{BlockRecord, GroupKey, SplitTraces};
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, LogIndex, TenantId, TraceId};
+use shard::indexes::long_traces::LongTraces;
 use shard::read::cache::{Caches, Key, Kind, Stored};
 use twox_hash::XxHash3_128;
 
@@ -136,7 +137,7 @@ impl Key for CopiesKey {
     }
 }
 
-/// The union of some blocks' lists of split traces, by a hash of their ids.
+/// The union of some lists of split or long traces, by a hash of the ids of their objects.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct UnionKey(pub u128);
 
@@ -154,8 +155,8 @@ impl Key for UnionKey {
     }
 }
 
-/// The union of the split traces that these blocks list.
-pub(crate) fn listed(caches: &Caches, records: &[Arc<BlockRecord>]) -> Arc<HashSet<TraceId>> {
+/// The union of the `long` traces and the split traces that these blocks list.
+pub(crate) fn listed(caches: &Caches, records: &[Arc<BlockRecord>], long: &LongTraces) -> Arc<HashSet<TraceId>> {
     let lists = || {
         records.iter().filter_map(|record| match &record.split_traces {
             SplitTraces::Listed(traces) if !traces.is_empty() => Some((record.id, traces)),
@@ -163,16 +164,29 @@ pub(crate) fn listed(caches: &Caches, records: &[Arc<BlockRecord>]) -> Arc<HashS
         })
     };
     let hash = |id: BlockId| XxHash3_128::oneshot(&id.0.to_le_bytes());
-    let key = UnionKey(lists().fold(0, |key: u128, (id, _)| key.wrapping_add(hash(id))));
-    if lists().next().is_none() {
-        return Arc::default();
+    let ids = || {
+        lists()
+            .map(|(id, _)| id)
+            .chain(long.whole_lists().iter().map(|list| list.0))
+    };
+    let key = UnionKey(ids().fold(0, |key: u128, id| key.wrapping_add(hash(id))));
+    let (whole, selected) = match long.whole_lists() {
+        [] => (None, Some(long).filter(|long| !long.is_empty())),
+        _ => (Some(long), None),
+    };
+    let union = || {
+        let of_blocks = lists().flat_map(|(_, traces)| traces.iter());
+        let all = of_blocks.chain(whole.into_iter().flat_map(LongTraces::ids));
+        let union: Arc<HashSet<TraceId>> = Arc::new(all.copied().collect());
+        caches.insert(UnionKey(key.0), Arc::clone(&union));
+        union
+    };
+    let mut listed = ids()
+        .next()
+        .map_or_else(Arc::default, |_| caches.get(&key).unwrap_or_else(union));
+    if let Some(selected) = selected {
+        Arc::make_mut(&mut listed).extend(selected.ids());
     }
-    if let Some(known) = caches.get(&key) {
-        return known;
-    }
-    let listed: HashSet<TraceId> = lists().flat_map(|(_, traces)| traces.iter().copied()).collect();
-    let listed = Arc::new(listed);
-    caches.insert(key, Arc::clone(&listed));
     listed
 }
 

@@ -92,7 +92,7 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
     /// Has a scan with [`SplitTraceHandling::Join`] join long traces too; call it before [`Driver::plan`].
     pub(crate) async fn join_long_traces(&mut self, reach: Reach) {
         let mut missing = Vec::new();
-        self.long = Arc::new(long_traces::select(self.snapshot, reach, self.context, &mut missing).await);
+        self.long = long_traces::select_for_scan(self.snapshot, reach, self.context, &mut missing).await;
         report(missing, &mut self.stats);
     }
 

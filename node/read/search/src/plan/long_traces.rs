@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use block::long_traces::LongTraceList;
 use catalog::BlockRecord;
 use hashbrown::HashSet;
 use query::source::TimeRange;
@@ -23,6 +24,9 @@ pub(crate) struct Reach {
     pub(crate) judges_whole_traces: bool,
 }
 
+/// A scan with more long traces than this in its window may take all that are listed.
+const SELECTED_MAX: usize = 1024;
+
 /// Adds to `missing` why other traces may be long too.
 pub(crate) async fn select(
     snapshot: &Snapshot,
@@ -30,14 +34,50 @@ pub(crate) async fn select(
     context: &QueryContext,
     missing: &mut Vec<String>,
 ) -> LongTraces {
+    let lists = read_lists(snapshot, reach, context, missing).await;
+    select_from(&lists, snapshot, reach.window)
+}
+
+/// Like [`select`], but takes all listed traces if a large part of them is in the window. It does no harm to count a trace as split,
+/// and queries then share one set and all that is derived from it.
+pub(crate) async fn select_for_scan(
+    snapshot: &Snapshot,
+    reach: Reach,
+    context: &QueryContext,
+    missing: &mut Vec<String>,
+) -> Arc<LongTraces> {
+    let lists = read_lists(snapshot, reach, context, missing).await;
     let (start, end) = (reach.window.start_unix_nanos, reach.window.end_unix_nanos);
+    let enough = SELECTED_MAX.max(lists.iter().map(|list| list.traces.len()).sum::<usize>() / 4);
+    let listed = lists.iter().flat_map(|list| &list.traces);
+    let mut inside = listed.filter(|trace| trace.times.overlaps(start, end));
+    match snapshot.only_in_blocks.is_none() && inside.nth(enough).is_some() {
+        true => context
+            .blocks
+            .all_long_traces(&snapshot.view, &snapshot.tenant, start, &lists),
+        false => Arc::new(select_from(&lists, snapshot, reach.window)),
+    }
+}
+
+async fn read_lists(
+    snapshot: &Snapshot,
+    reach: Reach,
+    context: &QueryContext,
+    missing: &mut Vec<String>,
+) -> Vec<Arc<LongTraceList>> {
     missing.extend(reach.judges_whole_traces.then(|| overdue_note(snapshot)).flatten());
-    let reading = context.blocks.long_traces(&snapshot.view, &snapshot.tenant, start);
-    let lists = Box::pin(reading).await.unwrap_or_else(|error| {
+    let reading = context
+        .blocks
+        .long_traces(&snapshot.view, &snapshot.tenant, reach.window.start_unix_nanos);
+    Box::pin(reading).await.unwrap_or_else(|error| {
         let note = format!("the list of long traces: {}", chain(&error));
         missing.extend(reach.judges_whole_traces.then_some(note));
         Vec::new()
-    });
+    })
+}
+
+fn select_from(lists: &[Arc<LongTraceList>], snapshot: &Snapshot, window: TimeRange) -> LongTraces {
+    let (start, end) = (window.start_unix_nanos, window.end_unix_nanos);
     let mut live = HashSet::new();
     for (_, part) in tail_parts(snapshot).take_while(|_| !lists.is_empty()) {
         let listed = lists.iter().flat_map(|list| &list.traces).map(|trace| trace.id);
@@ -45,7 +85,7 @@ pub(crate) async fn select(
     }
     // A leader evaluates only the traces that have live spans.
     let is_leader = snapshot.only_in_blocks.is_some();
-    LongTraces::of(&lists, |trace| {
+    LongTraces::of(lists, |trace| {
         live.contains(&trace.id) || (!is_leader && trace.times.overlaps(start, end))
     })
 }

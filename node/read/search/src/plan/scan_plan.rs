@@ -503,12 +503,8 @@ impl<'a> ScanPlanner<'a> {
                 }
             }
         }
-        let mut listed = shared_traces::listed(caches, &records);
-        if !self.long.is_empty() {
-            Arc::make_mut(&mut listed).extend(self.long.ids());
-        }
         let split = SplitSet {
-            listed,
+            listed: shared_traces::listed(caches, &records, &self.long),
             claimed: self.claimed(),
             tail,
             tail_by_block,

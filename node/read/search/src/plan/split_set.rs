@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use shard::read::blocks::OpenBlock;
 
 use crate::caches::shared_traces::FilteredBlock;
-use crate::chunk::row_group::traces_in_row_group;
+use crate::chunk::row_group::{is_among_groups_of, traces_in_row_group};
 
 /// Maximum number of split traces sent with a remote scan. They take 16 bytes each; the scan reads megabytes of
 /// columns.
@@ -36,8 +36,10 @@ pub(crate) struct SplitSet {
     pub(crate) isolated: HashSet<BlockId>,
     /// By clustered block: the row groups that may hold any of `sorted`.
     pub(crate) groups: Arc<Mutex<HashMap<BlockId, HashSet<usize>>>>,
-    /// `listed`, `claimed` and `tail` together, ascending.
+    /// `claimed` and `tail` together, ascending.
     pub(crate) sorted: OnceLock<Vec<TraceId>>,
+    /// `listed`, ascending.
+    pub(crate) sorted_listed: OnceLock<Vec<TraceId>>,
 }
 
 impl SplitSet {
@@ -83,20 +85,13 @@ impl SplitSet {
 
     /// False only if the row group holds no split trace. `id` is `None` for a spooled block.
     pub(crate) fn may_be_in(&self, block: &OpenBlock, id: Option<BlockId>, group: usize) -> bool {
-        let sorted = self.sorted.get_or_init(|| {
-            let mut all: Vec<_> = self
-                .listed
-                .iter()
-                .chain(&*self.claimed)
-                .chain(&self.tail)
-                .copied()
-                .collect();
-            all.sort_unstable_by_key(|trace| trace.to_u128());
-            all
-        });
+        let sorted = self
+            .sorted
+            .get_or_init(|| ascending(self.claimed.iter().chain(&self.tail)));
         match id {
             Some(id) if self.isolated.contains(&id) => false,
             Some(id) if self.unlisted.contains_key(&id) => true,
+            _ if self.listed_may_be_in(block, group) => true,
             // Every row group spans all ids, so each trace is located once for the block.
             Some(id) if block.index().is_clustered() => {
                 let locate = || sorted.iter().flat_map(|trace| block.groups_of_trace(trace)).collect();
@@ -105,4 +100,26 @@ impl SplitSet {
             _ => !traces_in_row_group(sorted, block, group).is_empty(),
         }
     }
+
+    fn listed_may_be_in(&self, block: &OpenBlock, group: usize) -> bool {
+        let locate = || {
+            if block.index().is_clustered() {
+                return self
+                    .listed
+                    .iter()
+                    .flat_map(|trace| block.groups_of_trace(trace))
+                    .collect();
+            }
+            let sorted = self.sorted_listed.get_or_init(|| ascending(self.listed.iter()));
+            let holds_any = |group: &usize| !traces_in_row_group(sorted, block, *group).is_empty();
+            (0..block.index().fences().len()).filter(holds_any).collect()
+        };
+        !self.listed.is_empty() && is_among_groups_of(&self.listed, (block, group), locate)
+    }
+}
+
+fn ascending<'a>(traces: impl Iterator<Item = &'a TraceId>) -> Vec<TraceId> {
+    let mut all = Vec::from_iter(traces.copied());
+    all.sort_unstable_by_key(|trace| trace.to_u128());
+    all
 }

@@ -147,6 +147,20 @@ async fn a_range_with_one_part_judges_the_whole_trace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn searches_that_share_a_set_of_long_traces_notice_a_new_list() {
+    let mut fixture = Fixture::new();
+    with_orders(0..2_000, &mut fixture).await;
+    fixture.find_long_traces().await;
+    for window in [TimeRange::ALWAYS, around(ORDERED), around(SHIPPED)] {
+        assert_eq!(fixture.search(STRUCTURE, window).await.traces.len(), 10);
+        assert_eq!(fixture.search("{ } | count() = 1", window).await.traces, []);
+    }
+    with_orders(2_000..2_001, &mut fixture).await;
+    fixture.find_long_traces().await;
+    assert_eq!(fixture.search("{ } | count() = 1", around(SHIPPED)).await.traces, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_joins_a_live_part_with_the_distant_ones() {
     let mut cluster = Cluster::new(2);
     for (number, start) in [(0, ORDERED), (1, SHIPPED)] {

@@ -39,11 +39,17 @@ pub struct LongTraces {
     traces: HashMap<TraceId, TimeCoverage>,
     /// Of all traces: ascending and disjoint.
     times: Vec<(u64, u64)>,
+    /// If these are all traces of some lists, the ids of those lists.
+    lists: Vec<ObjectId>,
 }
 
 impl<'a> FromIterator<(TraceId, &'a TimeCoverage)> for LongTraces {
     fn from_iter<T: IntoIterator<Item = (TraceId, &'a TimeCoverage)>>(all: T) -> Self {
-        let Self { mut traces, mut times } = Self::default();
+        let Self {
+            mut traces,
+            mut times,
+            lists,
+        } = Self::default();
         for (trace, of_trace) in all {
             traces.entry(trace).or_default().add_all(of_trace);
             times.extend(of_trace.intervals());
@@ -56,7 +62,7 @@ impl<'a> FromIterator<(TraceId, &'a TimeCoverage)> for LongTraces {
             }
             overlaps
         });
-        Self { traces, times }
+        Self { traces, times, lists }
     }
 }
 
@@ -76,6 +82,11 @@ impl LongTraces {
             .iter()
             .filter_map(|trace| Some((*trace, self.traces.get(trace)?)));
         known.collect()
+    }
+
+    /// The lists whose traces these are; empty if they are only a selection.
+    pub fn whole_lists(&self) -> &[ObjectId] {
+        &self.lists
     }
 
     pub fn is_empty(&self) -> bool {
@@ -121,6 +132,31 @@ impl Key for ListKey {
     }
 }
 
+/// All traces of some lists.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct UnionKey(Vec<ObjectId>);
+
+impl Key for UnionKey {
+    type Value = Arc<LongTraces>;
+    const KIND: Kind = Kind::LongTraces;
+
+    fn heap_bytes(&self, long: &Self::Value) -> usize {
+        long.traces.allocation_size() + long.traces.len() * 64 + size_of_val(&*long.times)
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        self.0.iter().all(|list| stored.has_object(*list))
+    }
+}
+
+/// The lists that may have a trace with a part from this time on.
+fn lists_from<'a>(view: &'a CatalogView, tenant: &TenantId, from_unix_nanos: u64) -> Vec<&'a Arc<TraceIndexRecord>> {
+    let is_wanted = |list: &&Arc<TraceIndexRecord>| {
+        length_of(list) > 0 && watermark_of(list).saturating_add(AHEAD_NANOS) >= from_unix_nanos
+    };
+    view.long_traces_of(tenant).filter(is_wanted).collect()
+}
+
 /// The number of traces and unread blocks in a list.
 fn length_of(list: &TraceIndexRecord) -> u32 {
     list.blocks - 1
@@ -138,12 +174,31 @@ impl Blocks {
         tenant: &TenantId,
         from_unix_nanos: u64,
     ) -> Result<Vec<Arc<LongTraceList>>> {
-        let is_wanted = |list: &&Arc<TraceIndexRecord>| {
-            length_of(list) > 0 && watermark_of(list).saturating_add(AHEAD_NANOS) >= from_unix_nanos
-        };
-        let lists = view.long_traces_of(tenant).filter(is_wanted);
+        let lists = lists_from(view, tenant, from_unix_nanos).into_iter();
         let reading = Vec::from_iter(lists.map(|list| self.long_trace_list(list)));
         stream::iter(reading).buffered(LISTS_IN_FLIGHT).try_collect().await
+    }
+
+    /// All traces of the `lists` that [`Blocks::long_traces`] has returned for the same arguments. Queries share them.
+    pub fn all_long_traces(
+        &self,
+        view: &CatalogView,
+        tenant: &TenantId,
+        from_unix_nanos: u64,
+        lists: &[Arc<LongTraceList>],
+    ) -> Arc<LongTraces> {
+        let ids = lists_from(view, tenant, from_unix_nanos)
+            .into_iter()
+            .map(|list| list.object.id);
+        let key = UnionKey(ids.collect());
+        self.caches.get(&key).unwrap_or_else(|| {
+            let all = Arc::new(LongTraces {
+                lists: key.0.clone(),
+                ..LongTraces::of(lists, |_| true)
+            });
+            self.caches.insert(key, Arc::clone(&all));
+            all
+        })
     }
 
     async fn long_trace_list(&self, list: &TraceIndexRecord) -> Result<Arc<LongTraceList>> {
