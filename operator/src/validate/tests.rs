@@ -185,7 +185,7 @@ fn errors_beyond_the_schema_name_their_field() {
         ),
         (
             "resources: {limits: {memory: 255Mi}}",
-            "spec.resources.limits.memory: a node needs at least",
+            "spec.resources.limits.memory: a node or scanner needs at least",
         ),
         (
             "retention: {deleteGrace: 30s}",

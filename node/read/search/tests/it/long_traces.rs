@@ -156,7 +156,11 @@ async fn searches_that_share_a_set_of_long_traces_notice_a_new_list() {
         assert_eq!(fixture.search("{ } | count() = 1", window).await.traces, []);
     }
     with_orders(2_000..2_001, &mut fixture).await;
-    fixture.find_long_traces().await;
+    // The fixture's memory is so small that each search gets through only some of the blocks.
+    for _ in 0..3 {
+        fixture.find_long_traces().await;
+    }
+    assert_eq!(listed(&fixture).await, 2_001);
     assert_eq!(fixture.search("{ } | count() = 1", around(SHIPPED)).await.traces, []);
 }
 
