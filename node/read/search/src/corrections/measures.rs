@@ -20,8 +20,7 @@ use crate::context::QueryContext;
 const ROW_BYTES: u64 = 32;
 /// Corrections of up to this cost take a fraction of a second.
 pub(super) const QUICK_COST_MAX: u64 = 2_000_000;
-/// A screen waits for corrections of up to this cost if it would otherwise be provisional for more than the last minutes. That
-/// happens for a moment after a merge of large blocks, until the next merge has joined its seam with the others.
+/// A screen waits for corrections of up to this cost if it would otherwise be provisional for more than the last minutes.
 const AWAITED_COST_MAX: u64 = 16 * QUICK_COST_MAX;
 
 /// A way of counting in which different traces add up.
