@@ -32,7 +32,7 @@ pub(super) const PORT: &str = "http";
 /// A scanner exits within two seconds of SIGTERM.
 const GRACE_SECONDS: i64 = 10;
 
-/// What the plan has decided about a pool that runs.
+/// The plan's decisions about a running pool of scanners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScannerInputs {
     /// `None` if an autoscaler owns the count.

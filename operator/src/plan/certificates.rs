@@ -74,8 +74,8 @@ pub fn renewal(cluster: &Cluster, secrets: &CertificateSecrets, now: Timestamp) 
 
 /// The update that the certificate of a running pool needs.
 ///
-/// It follows the nodes' certificate through a rotation: it gets each new trust bundle, and is issued by a new CA once the
-/// nodes' is. That is written before the rotation's next step, so the rotation never waits for a scanner.
+/// During a rotation, the scanners' certificate gets each new trust bundle, and a new CA issues it once that CA has issued the
+/// nodes' certificate. The operator writes it before the rotation's next step, so the rotation never waits for a scanner.
 pub fn scanner_renewal(cluster: &Cluster, observed: &Observed) -> LeafAction {
     let ca = observed.certificate_secrets.ca.as_ref();
     let Some(ca) = ca.filter(|_| observed.scanners.certificate_conflict.is_none()) else {

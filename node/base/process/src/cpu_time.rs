@@ -56,7 +56,7 @@ impl CpuTime {
     }
 }
 
-/// What a thread is for.
+/// The kind of work for which a thread's CPU time is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Work {
     Foreground,

@@ -45,12 +45,12 @@ pub enum ConnectionKind {
     Scanner,
 }
 
-/// What a caller's certificate entitles it to.
+/// The role that a caller's certificate proves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Every kind of connection but [`ConnectionKind::Scanner`].
     Node,
-    /// That kind alone.
+    /// A scanner may open only a scanner's connection.
     Scanner,
 }
 

@@ -130,7 +130,7 @@ impl Slot {
         let nic = Arc::new(environment.net.nic(self.place, address_of(self.place)));
         environment.net.reset_streams_of(self.place);
         let mut settings = environment.settings.clone();
-        // It finds the other nodes by their greetings.
+        // The scanner learns the other nodes' addresses from the greetings of these two.
         settings.cluster.join = vec![address_of(0).to_string(), address_of(1).to_string()];
         let (bucket, world) = (Arc::new(environment.bucket.clone()), Arc::clone(&environment.world));
         let process = Process {

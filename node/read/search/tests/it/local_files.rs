@@ -16,7 +16,7 @@ use shard::store::circuit_breaker::CircuitBreakerReader;
 use crate::against_naive::{any_case, check_stored, ingest, run_cases};
 use crate::fixture::{Fixture, NOW, span};
 
-/// What happens to every third read of a file.
+/// The fault that is injected into every third read of a file.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Fault {
     None,
