@@ -1,5 +1,5 @@
-//! An emulation of the API server's validation, for tests without an API server: unknown fields, defaults, types and bounds, then the CEL
-//! rules.
+//! An emulation of the API server's validation, for tests and previews without a dry run: unknown fields, defaults, types and bounds,
+//! then the CEL rules.
 //!
 //! Owns [`Admission`]. The rules run in the `kube-cel` engine, so that a plain `cargo test` checks every rule.
 //! The end-to-end suite checks that the real API server agrees. Not here: the cost of rules,
@@ -125,7 +125,8 @@ fn prune_nulls(schema: &Value, value: &mut Value) {
     }
 }
 
-fn apply_defaults(schema: &Value, value: &mut Value) {
+/// Fills in the defaults of a schema, as the API server does.
+pub fn apply_defaults(schema: &Value, value: &mut Value) {
     match value {
         Value::Object(map) => {
             for (key, below) in properties(schema) {

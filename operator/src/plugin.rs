@@ -5,7 +5,7 @@
 pub mod connect;
 pub mod copy;
 mod demo;
-mod diff;
+pub mod diff;
 mod edit;
 mod flush_wait;
 pub mod grafana;

@@ -1,31 +1,85 @@
 //! Previews an edit: runs validation and the planner on the resources before and after it, and compares the results. Pure.
 //!
 //! Both runs get the same observed state, with pods that are up to date. So the operator's environment and the Secrets, which
-//! the caller may not read, cancel out. **Always holds:** an effect that may destroy something is reported even if a window or
-//! a pause defers it.
+//! the caller may not read, cancel out. Every field has a class in [`classes`]. Most classes judge a change by themselves, and
+//! the other modules judge what the operator derives from several fields.
+//!
+//! **Always holds:** an effect that may destroy something is reported even if a window or a pause defers it, and a change that
+//! the preview cannot judge counts as destructive. Not here: reading files and Kubernetes, which the plugin does.
 
 mod access;
-mod data;
+pub mod classes;
+pub mod deletion;
+mod fields;
+mod grants;
+mod limits;
+mod pods;
+pub mod references;
 mod scanners;
+mod tenants;
+mod wildcard;
+
+use std::collections::BTreeSet;
 
 use crds::TracingCluster;
-use crds::cluster::placement::VolumePolicy;
 use serde::Serialize;
+use serde_json::json;
 
 use crate::cluster::tenants::Candidate;
-use crate::cluster::{Cluster, Environment, Lookups, Problem, last_valid};
+use crate::cluster::{Cluster, Environment, Lookups, Problem, last_valid, pod_template};
 use crate::names;
 use crate::observe::state::Observed;
-use crate::plan::{ClusterView, Hashes, forecast, plan, requested_restart};
-use crate::token::Token;
+use crate::plan::{ClusterView, requested_restart};
 use crate::validate::validate;
 use crate::version;
 
 /// A cluster with its tenants.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Resources {
     pub cluster: TracingCluster,
     pub tenants: Vec<Candidate>,
+    /// The other namespaces that `auth.access.senderNamespaceSelector` matches.
+    pub senders: BTreeSet<String>,
+}
+
+/// The resources before or after an edit, with the result of their validation.
+#[derive(Clone, Copy)]
+struct Version<'a> {
+    resources: &'a Resources,
+    cluster: &'a Cluster,
+}
+
+/// The kind of a [`Finding`]. All but `Note` make an edit destructive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    DataDeleted,
+    AccessEnds,
+    ProtectionEnds,
+    /// The outcome depends on something that the preview cannot see.
+    Unjudged,
+    Note,
+}
+
+impl Effect {
+    pub fn of(self, sentence: impl Into<String>) -> Finding {
+        Finding {
+            effect: self,
+            sentence: sentence.into(),
+        }
+    }
+}
+
+/// One effect of an edit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    pub effect: Effect,
+    pub sentence: String,
+}
+
+impl Finding {
+    fn about(self, subject: &str) -> Self {
+        self.effect.of(format!("{subject}: {}", self.sentence))
+    }
 }
 
 /// The effects of an edit.
@@ -41,11 +95,17 @@ pub struct Preview {
     /// The claims that are deleted, and created anew.
     pub replaced_claims: Vec<String>,
     pub deleted_claims: Vec<String>,
-    /// A sentence for each token or grant that ends or loses a right.
+    /// A sentence for each way in which senders or readers are cut off.
     pub ended_access: Vec<String>,
     /// A sentence for each rule by which stored data becomes due for deletion.
     pub deleted_data: Vec<String>,
+    /// A sentence for each change that stores or shows more, or makes a later loss or deletion worse.
+    pub ended_protection: Vec<String>,
+    /// A sentence for each change whose outcome the preview cannot see.
+    pub unjudged: Vec<String>,
     pub notes: Vec<String>,
+    /// The checks that the caller could not run.
+    pub skipped: Vec<String>,
 }
 
 impl Preview {
@@ -55,8 +115,24 @@ impl Preview {
             &self.deleted_claims,
             &self.ended_access,
             &self.deleted_data,
+            &self.ended_protection,
+            &self.unjudged,
         ];
         losses.iter().any(|list| !list.is_empty())
+    }
+
+    /// Adds a finding, unless the preview has the same sentence.
+    pub fn add(&mut self, finding: Finding) {
+        let list = match finding.effect {
+            Effect::DataDeleted => &mut self.deleted_data,
+            Effect::AccessEnds => &mut self.ended_access,
+            Effect::ProtectionEnds => &mut self.ended_protection,
+            Effect::Unjudged => &mut self.unjudged,
+            Effect::Note => &mut self.notes,
+        };
+        if !list.contains(&finding.sentence) {
+            list.push(finding.sentence);
+        }
     }
 }
 
@@ -72,7 +148,7 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
             .as_ref()
             .and_then(|status| status.version.clone()),
         candidates: current.tenants.clone(),
-        kept_tokens: access::kept_tokens(&current.cluster),
+        kept_tokens: grants::kept_tokens(&current.cluster),
         ..observed.lookups.clone()
     };
     // An invalid spec has not been applied.
@@ -87,7 +163,7 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
     let former_hashes = before
         .as_ref()
         .ok()
-        .map(|before| hashes(before, &observed))
+        .map(|before| pods::hashes(before, &observed))
         .transpose()?;
 
     observed.lookups.candidates.clone_from(&edited.tenants);
@@ -95,7 +171,11 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
         *observed.lookups.former_limits = before.settings.limits.clone();
     }
     let after = validate(&after_restart(&edited.cluster), &observed.lookups, &environment)?;
-    check(&after, edited, &observed)?;
+    let new = Version {
+        resources: edited,
+        cluster: &after,
+    };
+    check(current, new, &observed)?;
     // Without a valid spec nothing has run.
     let (Ok(before), Some(former_hashes)) = (before, former_hashes) else {
         return Ok(Preview {
@@ -112,15 +192,50 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
     let restart = requested_restart(&ClusterView::new(&after, &observed, &former_hashes));
     let is_restart_requested = restart.is_some();
     observed.saved.restarted_at = restart.or(observed.saved.restarted_at);
-    let mut preview = of_pods(&before, &after, &observed)?;
+    let mut preview = pods::preview(&before, &after, &observed)?;
     preview.scanners = scanners::changes(Some(&before), &after, is_restart_requested);
-    preview.ended_access = access::ended((&before, &current.tenants), (&after, &edited.tenants));
-    preview.deleted_data = data::due(&before, &after);
+    let old = Version {
+        resources: current,
+        cluster: &before,
+    };
+    for finding in findings(old, new) {
+        preview.add(finding);
+    }
     let tenants = after.tenants.verdicts.iter().flat_map(|verdict| &verdict.ineffective);
     preview
         .notes
         .extend(after.ineffective.iter().chain(tenants).map(Problem::to_string));
     Ok(preview)
+}
+
+/// All effects but those on pods and volumes.
+fn findings(old: Version<'_>, new: Version<'_>) -> Vec<Finding> {
+    let (before, after) = (old.cluster, new.cluster);
+    // `limits` compares these settings for each tenant.
+    let [former_settings, settings] = [before, after].map(|cluster| {
+        let mut settings = json!(cluster.settings);
+        settings["limits"]["defaults"].take();
+        settings
+    });
+    [
+        tenants::compare(old, new),
+        access::compare(old, new),
+        grants::compare(old, new),
+        limits::compare(before, after, may_have_spans(&old.resources.cluster)),
+        pods::of_replication(before, after),
+        fields::compare("cluster", &json!(before.spec), &json!(after.spec)),
+        fields::compare("config", &former_settings, &settings),
+        fields::of_annotations(&before.annotations, &after.annotations),
+    ]
+    .concat()
+}
+
+fn may_have_spans(resource: &TracingCluster) -> bool {
+    resource.status.as_ref().is_some_and(|status| {
+        let usage = status.usage.as_ref();
+        let is_empty = usage.is_some_and(|usage| usage.stored_spans == Some(0) && usage.received_spans == Some(0));
+        !is_empty && (status.bootstrapped || status.version.is_some())
+    })
 }
 
 /// The operator's environment as far as the status shows it.
@@ -155,77 +270,17 @@ fn after_restart(resource: &TracingCluster) -> TracingCluster {
     resource
 }
 
-/// Finds the faults that validation lets through: a forbidden version, and an edited tenant that is invalid.
-fn check(after: &Cluster, edited: &Resources, observed: &Observed) -> Result<(), Vec<Problem>> {
-    let (running, finalized) = (
-        &observed.lookups.oldest_version,
-        observed.saved.finalized_version.as_deref(),
-    );
-    let refusal = running
-        .as_ref()
-        .and_then(|running| version::refused(running, &after.version, finalized));
+/// Finds the faults that validation lets through: a forbidden version, a new mistake in the pod template, and an edited tenant
+/// that is invalid.
+fn check(current: &Resources, after: Version<'_>, observed: &Observed) -> Result<(), Vec<Problem>> {
+    let running = observed.lookups.oldest_version.as_ref();
+    let finalized = observed.saved.finalized_version.as_deref();
+    let refusal = running.and_then(|running| version::refused(running, &after.cluster.version, finalized));
     let mut problems = Vec::from_iter(refusal.map(|message| Problem::new("spec.version", message)));
-    for Candidate { tenant, .. } in &edited.tenants {
-        let is_edited =
-            tenant.metadata.generation > tenant.status.as_ref().and_then(|status| status.observed_generation);
-        let verdict = after
-            .tenants
-            .verdicts
-            .iter()
-            .find(|verdict| is_edited && verdict.is_about(tenant));
-        let Some(verdict) = verdict else { continue };
-        let problem = (verdict.outcome.as_ref().err().map(|(_, message)| message.clone()))
-            .or_else(|| after.tenants.invalid_rule(verdict, tenant));
-        let name = format!("TracingTenant {}/{}", verdict.namespace, verdict.name);
-        problems.extend(problem.map(|message| Problem::new(name, message)));
+    let template = &after.resources.cluster.spec.pod_template;
+    if *template != current.cluster.spec.pod_template && after.cluster.template_fault.is_some() {
+        problems.extend(pod_template::check("spec.podTemplate.spec", template).err());
     }
+    problems.extend(tenants::problems(current, after));
     if problems.is_empty() { Ok(()) } else { Err(problems) }
-}
-
-fn hashes(cluster: &Cluster, observed: &Observed) -> Result<Hashes, Vec<Problem>> {
-    Ok(plan(cluster, observed, &mut Token::random)?.objects.pod_hashes)
-}
-
-fn of_pods(before: &Cluster, after: &Cluster, observed: &Observed) -> Result<Preview, Vec<Problem>> {
-    let hashes = hashes(after, observed)?;
-    let forecast = forecast::of(&ClusterView::new(after, observed, &hashes));
-    let claims = |pods: &[String]| Vec::from_iter(pods.iter().map(|pod| names::claim(pod)));
-    let deletes =
-        |cluster: &Cluster| cluster.spec.persistence.when_scaled == VolumePolicy::Delete && !cluster.is_single;
-    let mut deleted_claims = Vec::new();
-    if after.spec.persistence.when_scaled == VolumePolicy::Delete {
-        deleted_claims = claims(&forecast.removed);
-    }
-    if deletes(after) && !deletes(before) {
-        let retired = observed.claims.iter().filter(|(_, claim)| claim.retired.is_some());
-        deleted_claims.extend(retired.map(|(name, _)| name.clone()));
-    }
-    let mut notes = forecast.held;
-    for (applies, note) in [
-        (after.is_paused(), "the cluster is paused, so all this waits"),
-        (
-            after.spec.hibernated && !before.spec.hibernated,
-            "all nodes stop, and take neither spans nor queries",
-        ),
-        (before.spec.hibernated && !after.spec.hibernated, "the nodes start"),
-        (
-            after.volume_bytes > before.volume_bytes,
-            "the volumes grow, and can never shrink",
-        ),
-    ] {
-        notes.extend(applies.then(|| note.to_owned()));
-    }
-    Ok(Preview {
-        added_nodes: forecast.added,
-        restarted_pods: if after.spec.hibernated {
-            Vec::new()
-        } else {
-            forecast.restarted
-        },
-        replaced_claims: claims(&forecast.replaced),
-        removed_pods: forecast.removed,
-        deleted_claims,
-        notes,
-        ..Preview::default()
-    })
 }

@@ -68,13 +68,11 @@ enum Command {
         #[command(flatten)]
         options: plugin::grafana::Options,
     },
-    /// Preview an edit: the pods that restart, and the volumes, tokens and data that end. Changes nothing, and exits with 3
-    /// if anything is destroyed
-    Diff {
-        /// Manifests with TracingClusters or TracingTenants: a file, a folder, or - for standard input
-        #[arg(short = 'f', long = "filename", value_name = "FILE", required = true)]
-        files: Vec<PathBuf>,
-    },
+    /// Preview what applying manifests would do to pods, data, senders and readers; changes nothing
+    ///
+    /// Exits with 0 if the change is harmless. Exits with 3 if it deletes data or volumes, cuts off senders or readers, removes a
+    /// protection, or cannot be judged. Exits with 1 if it would be refused, or if a file cannot be read or is a template.
+    Diff(plugin::diff::Options),
     /// Show nodes and shards
     Ring { cluster: String },
     /// List the cluster's TracingTenants with their effective retention, ingest limit and readiness
@@ -168,7 +166,7 @@ async fn main() -> anyhow::Result<ExitCode> {
 /// The command's output and exit status.
 async fn run(session: &Session, command: Command) -> anyhow::Result<(String, ExitCode)> {
     let text = match command {
-        Command::Diff { files } => return Box::pin(session.diff(&files)).await,
+        Command::Diff(options) => return Box::pin(session.diff(&options)).await,
         Command::Status { cluster } => session.status(&cluster).await?,
         Command::Open { name, no_browser } => Box::pin(session.open(&name, !no_browser)).await?,
         Command::Demo { name, incident } => Box::pin(session.demo(&name, &incident)).await?,

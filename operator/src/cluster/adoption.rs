@@ -36,7 +36,7 @@ pub(crate) fn is_accepted(tenant: &TracingTenant) -> bool {
 }
 
 /// Whether the spec alone gives existing spans to the TracingTenant of this namespace and name. `namespace` is the cluster's.
-fn may_adopt((own, name): (&str, &str), namespace: &str, spec: &TracingClusterSpec) -> bool {
+pub(crate) fn may_adopt((own, name): (&str, &str), namespace: &str, spec: &TracingClusterSpec) -> bool {
     let mut adopted = spec
         .auth
         .tenancy

@@ -1,212 +1,117 @@
-//! `kubectl tracing diff`: previews the resources in manifests against those that run.
+//! `kubectl tracing diff`: previews what Flux, Argo CD or kubectl would do to the running clusters with a set of manifests.
 //!
-//! The API server fills in the defaults and checks its rules in a dry run, so nothing is written. A manifest's spec replaces
-//! the stored one, as it does under GitOps.
+//! `files` reads the documents, `revision` picks the objects that concern a cluster, and `stored` reads their counterparts from
+//! Kubernetes. `change` derives the objects after the sync, by the rules of `gitops` and `admission`. `clusters` gives each
+//! affected cluster to [`crate::preview`], and `text` prints the results.
+//!
+//! **Always holds:** nothing is written, and no Secret is read from Kubernetes. Input that cannot be read fails the command, and a
+//! check that cannot run is named in the output.
+
+mod admission;
+mod change;
+mod clusters;
+mod files;
+mod gitops;
+mod revision;
+mod stored;
+mod text;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, anyhow, ensure};
-use crds::cluster::autoscaling::AutoscalingMode;
-use crds::{TracingCluster, TracingTenant};
-use k8s_openapi::NamespaceResourceScope;
-use kube::api::{Api, Patch, PatchParams};
-use kube::{Client, Resource, ResourceExt as _};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use anyhow::ensure;
+use kube::Client;
 
+use self::admission::Admitter;
+use self::change::Change;
+use self::revision::Revision;
 use super::session::Session;
-use crate::api::add_nulls;
-use crate::observe;
-use crate::observe::lookup::{tenants_of, with_namespace_labels};
-use crate::preview::{Preview, Resources, preview};
-use crate::refusal;
+use crate::preview::Preview;
 
 /// The exit status of a destructive edit. An error has 1, and a wrong argument 2.
 const DESTRUCTIVE: u8 = 3;
 
-/// The edited resources of one cluster.
-#[derive(Default)]
-struct Edit {
-    cluster: Option<TracingCluster>,
-    tenants: Vec<TracingTenant>,
+#[derive(Debug, Clone, Default, clap::Args)]
+pub struct Options {
+    /// The manifests after the change: a file, a folder with its subfolders, or - for standard input. A folder with a
+    /// kustomization.yaml is built with `kubectl kustomize`; pipe in the output of `helm template`
+    #[arg(short = 'f', long = "filename", value_name = "PATH", required = true)]
+    pub files: Vec<PathBuf>,
+    /// The same manifests before the change, such as a checkout of the target branch. Deleted objects and changed Secrets are
+    /// previewed only with this option
+    #[arg(long, value_name = "PATH")]
+    pub base: Vec<PathBuf>,
+    /// Need only the rights of the ClusterRole view: check the schema locally instead of by a dry run, and name the skipped checks
+    #[arg(long)]
+    pub read_only: bool,
+}
+
+/// The namespace of the manifests that name none.
+#[derive(Debug, Clone, Copy)]
+pub enum DefaultNamespace<'a> {
+    Given(&'a str),
+    /// A GitOps tool has a target namespace of its own, so this one is a guess.
+    OfContext(&'a str),
+}
+
+/// The result of the command.
+#[derive(Debug)]
+pub struct Report {
+    /// The clusters that the files name or affect, by `namespace/name`.
+    pub previews: BTreeMap<String, Preview>,
+    /// The checks that could not run.
+    pub skipped: Vec<String>,
+}
+
+impl Report {
+    pub fn is_destructive(&self) -> bool {
+        self.previews.values().any(Preview::is_destructive)
+    }
 }
 
 impl Session {
-    pub async fn diff(&self, files: &[PathBuf]) -> anyhow::Result<(String, ExitCode)> {
-        let previews = Box::pin(run(&self.client, &self.namespace, files)).await?;
-        let status = match previews.values().any(Preview::is_destructive) {
+    pub async fn diff(&self, options: &Options) -> anyhow::Result<(String, ExitCode)> {
+        let namespace = match self.is_namespace_given {
+            true => DefaultNamespace::Given(&self.namespace),
+            false => DefaultNamespace::OfContext(&self.namespace),
+        };
+        let report = Box::pin(run(&self.client, namespace, options)).await?;
+        let status = match report.is_destructive() {
             true => DESTRUCTIVE.into(),
             false => ExitCode::SUCCESS,
         };
-        Ok((self.render(&previews, || text(&previews))?, status))
+        Ok((self.render(&report.previews, || report.to_string())?, status))
     }
 }
 
-/// The preview of each cluster that the manifests concern, by `namespace/name`. `namespace` is for those that name none.
-async fn run(client: &Client, namespace: &str, paths: &[PathBuf]) -> anyhow::Result<BTreeMap<String, Preview>> {
-    let mut edits = BTreeMap::<(String, String), Edit>::new();
-    for manifest in manifests(paths)? {
-        let namespace = manifest["metadata"]["namespace"]
-            .as_str()
-            .unwrap_or(namespace)
-            .to_owned();
-        if manifest["kind"] == "TracingCluster" {
-            let cluster: TracingCluster = Box::pin(dry_run(client, &namespace, &manifest)).await?;
-            let edit = edits.entry((namespace, cluster.name_any())).or_default();
-            edit.cluster = Some(cluster);
-        } else if manifest["kind"] == "TracingTenant" {
-            let tenant: TracingTenant = Box::pin(dry_run(client, &namespace, &manifest)).await?;
-            let cluster = tenant.spec.cluster_ref.clone();
-            let edit = edits
-                .entry((cluster.namespace.unwrap_or(namespace), cluster.name))
-                .or_default();
-            edit.tenants.push(tenant);
-        }
-    }
+pub async fn run(client: &Client, namespace: DefaultNamespace<'_>, options: &Options) -> anyhow::Result<Report> {
+    let (DefaultNamespace::Given(default) | DefaultNamespace::OfContext(default)) = namespace;
+    let head = Revision::of(files::read(&options.files)?, default)?;
+    let base = match options.base.is_empty() {
+        true => None,
+        false => Some(Revision::of(files::read(&options.base)?, default)?),
+    };
     ensure!(
-        !edits.is_empty(),
-        "the files have no TracingCluster and no TracingTenant"
+        !head.is_empty() || base.as_ref().is_some_and(|base| !base.is_empty()),
+        "the files have no TracingCluster, TracingTenant or Namespace"
     );
-    let mut previews = BTreeMap::new();
-    for ((namespace, name), edit) in edits {
-        let found = Box::pin(of_cluster(client, &namespace, &name, edit)).await;
-        let id = format!("{namespace}/{name}");
-        previews.insert(id.clone(), found.with_context(|| format!("TracingCluster {id}"))?);
+    let revisions = Vec::from_iter(base.iter().chain([&head]));
+    let stored = Box::pin(stored::read(client, &revisions)).await?;
+    if let DefaultNamespace::OfContext(_) = namespace {
+        revisions
+            .iter()
+            .try_for_each(|one| one.check_namespaces(&stored.objects))?;
     }
-    Ok(previews)
-}
-
-/// The documents of files, of the YAML and JSON files in folders, and of standard input for `-`.
-fn manifests(paths: &[PathBuf]) -> anyhow::Result<Vec<Value>> {
-    let mut all = Vec::new();
-    for path in paths {
-        if path.is_dir() {
-            let mut files = path
-                .read_dir()?
-                .map(|entry| Ok(entry?.path()))
-                .collect::<std::io::Result<Vec<_>>>()?;
-            files.retain(|file| {
-                file.extension()
-                    .is_some_and(|end| end == "yaml" || end == "yml" || end == "json")
-            });
-            files.sort();
-            all.extend(manifests(&files)?);
-            continue;
-        }
-        let text = settings::read_text(if path == "-" { Path::new("/dev/stdin") } else { path })?;
-        // The snippet of an error could quote a Secret.
-        let documents: Vec<Value> = serde_saphyr::from_multiple(&text)
-            .map_err(|error| anyhow!("{}: {}", path.display(), error.without_snippet()))?;
-        for document in documents {
-            match document["items"].as_array() {
-                Some(items) => all.extend(items.iter().cloned()),
-                None => all.push(document),
-            }
-        }
-    }
-    Ok(all)
-}
-
-/// The resource as the API server would store it.
-async fn dry_run<K>(client: &Client, namespace: &str, manifest: &Value) -> anyhow::Result<K>
-where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + std::fmt::Debug
-        + DeserializeOwned
-        + Serialize,
-{
-    let name = manifest["metadata"]["name"]
-        .as_str()
-        .context("a manifest has no metadata.name")?;
-    let api = Api::<K>::namespaced(client.clone(), namespace);
-    let params = PatchParams::apply("kubectl-tracing").dry_run().validation_strict();
-    let stored = match api.get_opt(name).await? {
-        None => api.patch(name, &params, &Patch::Apply(manifest)).await,
-        Some(stored) => {
-            let (mut spec, stored) = (manifest["spec"].clone(), json!(stored));
-            let mut former = stored["spec"].clone();
-            // An autoscaler owns this field, so the manifest leaves it out.
-            if spec["autoscaling"]["mode"] == json!(AutoscalingMode::External) {
-                former.as_object_mut().and_then(|former| former.remove("replicas"));
-            }
-            add_nulls(&mut spec, &former);
-            let annotations = manifest["metadata"]["annotations"]
-                .as_object()
-                .cloned()
-                .unwrap_or_default();
-            let patch = json!({"metadata": {"annotations": annotations}, "spec": spec});
-            api.patch(name, &params, &Patch::Merge(patch)).await
-        }
+    let admitter = match options.read_only {
+        true => Admitter::Local,
+        false => Admitter::DryRun(client),
     };
-    stored.map_err(|error| anyhow!("{} {namespace}/{name}: {}", K::kind(&()), refusal::message(&error)))
-}
+    let change = Box::pin(Change::of(stored, &head, base.as_ref(), admitter)).await?;
 
-async fn of_cluster(client: &Client, namespace: &str, name: &str, edit: Edit) -> anyhow::Result<Preview> {
-    let stored = Api::<TracingCluster>::namespaced(client.clone(), namespace)
-        .get_opt(name)
-        .await?;
-    let cluster = edit
-        .cluster
-        .or(stored.clone())
-        .context("neither the files nor Kubernetes have it")?;
-    let current_tenants = tenants_of(client, name, namespace).await?;
-    let id = |tenant: &TracingTenant| (tenant.namespace(), tenant.name_any());
-    let mut tenants = current_tenants.clone();
-    tenants.retain(|tenant| edit.tenants.iter().all(|edited| id(edited) != id(tenant)));
-    tenants.extend(edit.tenants);
-    let edited = Resources {
-        tenants: with_namespace_labels(client, namespace, tenants).await?,
-        cluster,
-    };
-    let current = match stored {
-        Some(cluster) => Resources {
-            tenants: with_namespace_labels(client, namespace, current_tenants).await?,
-            cluster,
-        },
-        None => edited.clone(),
-    };
-    let observed = observe::for_preview(client, &current.cluster).await?;
-    preview(&current, &edited, &observed).map_err(|problems| {
-        let problems = Vec::from_iter(problems.iter().map(ToString::to_string));
-        anyhow!("the operator would not apply this: {}", problems.join("; "))
+    let previews = Box::pin(clusters::previews(client, &change)).await?;
+    Ok(Report {
+        previews,
+        skipped: change.skipped,
     })
-}
-
-/// One paragraph for each cluster.
-fn text(previews: &BTreeMap<String, Preview>) -> String {
-    let mut text = String::new();
-    for (cluster, preview) in previews {
-        let added = Vec::from_iter((preview.added_nodes > 0).then(|| preview.added_nodes.to_string()));
-        let joined = |names: &[String]| Vec::from_iter((!names.is_empty()).then(|| names.join(", ")));
-        let effects = [
-            ("nodes added", added),
-            ("pods restarted", joined(&preview.restarted_pods)),
-            ("pods removed", joined(&preview.removed_pods)),
-            ("scanners", preview.scanners.clone()),
-            ("volumes replaced", joined(&preview.replaced_claims)),
-            ("volumes deleted", joined(&preview.deleted_claims)),
-            ("access ends", preview.ended_access.clone()),
-            ("data deleted", preview.deleted_data.clone()),
-            ("note", preview.notes.clone()),
-        ];
-        let verdict = match preview.is_destructive() {
-            true => "destructive",
-            false if preview.restarted_pods.is_empty() && preview.scanners.is_empty() => {
-                "no pod restarts, and nothing is destroyed"
-            }
-            false => "nothing is destroyed",
-        };
-        let _ = writeln!(text, "{cluster}: {verdict}");
-        for (label, lines) in effects {
-            for line in lines {
-                let _ = writeln!(text, "  {label:<16}  {line}");
-            }
-        }
-    }
-    text
 }

@@ -30,6 +30,8 @@ pub struct Session {
     pub(super) client: Client,
     pub(super) clusters: Api<TracingCluster>,
     pub(super) namespace: String,
+    /// False if the namespace is that of the context.
+    pub(super) is_namespace_given: bool,
     output: Output,
     pub(super) kube: KubeFlags,
 }
@@ -50,11 +52,13 @@ impl Session {
             .await
             .and_then(|config| Ok(Client::try_from(config)?))
             .context("cannot configure the Kubernetes client; check the kubeconfig and its context")?;
+        let is_namespace_given = namespace.is_some();
         let namespace = namespace.unwrap_or_else(|| client.default_namespace().to_owned());
         Ok(Self {
             clusters: Api::namespaced(client.clone(), &namespace),
             client,
             namespace,
+            is_namespace_given,
             output,
             kube,
         })

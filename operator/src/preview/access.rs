@@ -1,100 +1,148 @@
-//! Finds the clients that an edit cuts off.
+//! Judges the changes of access that depend on several fields: modes, certificate authorities, selectors and exposure.
+//!
+//! Not here: single tokens and grants, which [`super::grants`] compares.
 
-use crds::TracingCluster;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::TracingClusterSpec;
 use crds::cluster::access::AccessMode;
-use kube::ResourceExt as _;
-use settings::{AccessSettings, Grant};
+use crds::cluster::client_tls::ClientTlsMode;
+use crds::cluster::exposure::ServiceType;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::core::{Selector, SelectorExt as _};
+use settings::listen::SINGLE_TENANT;
 
+use super::Effect::{AccessEnds, ProtectionEnds, Unjudged};
+use super::{Finding, Version};
 use crate::cluster::Cluster;
-use crate::cluster::tenants::Candidate;
-use crate::ledger::{self, READ, WRITE};
+use crate::ledger::WRITE;
 use crate::names;
-use crate::observe::service_accounts::ServiceAccountIssuer;
-use crate::plan::jwt;
 
-type Version<'a> = (&'a Cluster, &'a [Candidate]);
+pub(super) fn compare(before: Version<'_>, after: Version<'_>) -> Vec<Finding> {
+    let (old, new) = (&before.cluster.spec, &after.cluster.spec);
+    let mut findings = [of_modes(old, new), of_client_tls(old, new), of_selectors(old, new)].concat();
+    let secret = names::cluster_token(&before.cluster.name, WRITE);
+    if old.auth.access_mode() != AccessMode::Open {
+        for namespace in before.resources.senders.difference(&after.resources.senders) {
+            let sentence = format!("the senders in namespace {namespace} lose the Secret {secret}");
+            findings.push(AccessEnds.of(sentence));
+        }
+    }
+    // A weaker mode has its own sentences.
+    let with_new_mode = unguarded_entries(old, new.auth.access_mode());
+    for entry in unguarded_entries(new, new.auth.access_mode()).difference(&with_new_mode) {
+        findings.push(ProtectionEnds.of(format!("clients without a token can {entry}")));
+    }
+    for tenant in bypassed_views(after.cluster).difference(&bypassed_views(before.cluster)) {
+        if has_views(before.cluster, tenant) {
+            let sentence = format!("Grafana gets a data source for all spans of tenant {tenant}, which has views");
+            findings.push(ProtectionEnds.of(sentence));
+        }
+    }
+    findings
+}
 
-/// The cluster's own tokens, which stay when it gets several tenants.
-pub(super) fn kept_tokens(resource: &TracingCluster) -> Vec<&'static str> {
-    let access = resource.status.as_ref().and_then(|status| status.access.as_ref());
-    let exists = |name: &&str| {
-        access.is_some_and(|access| {
-            access
-                .secrets
-                .contains(&names::cluster_token(&resource.name_any(), name))
-        })
+fn of_modes(old: &TracingClusterSpec, new: &TracingClusterSpec) -> Vec<Finding> {
+    let [was, is] = [old, new].map(|spec| spec.auth.access_mode());
+    let is_required = |mode| mode == AccessMode::Required;
+    let mut findings = Vec::new();
+    for (requests, needed_token, need_token) in [
+        ("queries", was.protects_reads(), is.protects_reads()),
+        ("spans", is_required(was), is_required(is)),
+    ] {
+        match (needed_token, need_token) {
+            (false, true) => findings.push(AccessEnds.of(format!("{requests} without a token are refused"))),
+            (true, false) => findings.push(ProtectionEnds.of(format!("{requests} without a token are accepted"))),
+            _ => {}
+        }
+    }
+    if was == AccessMode::Observe && is == AccessMode::Open {
+        findings.push(Unjudged.of("tokens no longer name the tenant of a request"));
+    }
+    findings
+}
+
+fn of_client_tls(old: &TracingClusterSpec, new: &TracingClusterSpec) -> Vec<Finding> {
+    let (was, is) = (&old.client_tls, &new.client_tls);
+    let mut findings = Vec::new();
+    let [former_source, source] = [was, is].map(|tls| (tls.mode, &tls.issuer_ref, &tls.secret_ref, &tls.ca_secret_ref));
+    if was.mode != ClientTlsMode::Disabled && source != former_source {
+        findings.push(AccessEnds.of(match is.mode {
+            ClientTlsMode::Disabled => "clients that connect with TLS are refused (spec.clientTls.mode)",
+            _ => "clients that trust only the present CA may refuse the nodes' new certificate (spec.clientTls)",
+        }));
+    }
+    let has_certificates = old.auth.grants().iter().any(|grant| grant.certificate.is_some());
+    if has_certificates && was.client_ca_ref != is.client_ca_ref {
+        findings.push(Unjudged.of("the certificates of clients may be refused (spec.clientTls.clientCaRef)"));
+    }
+    findings
+}
+
+/// A selector that matches more namespaces is how a team is onboarded, unless it matches all.
+fn of_selectors(old: &TracingClusterSpec, new: &TracingClusterSpec) -> Vec<Finding> {
+    let selects_any = |selector: Option<&LabelSelector>| {
+        let unlabelled = BTreeMap::from([("kubernetes.io/metadata.name".to_owned(), "any namespace".to_owned())]);
+        let selector = selector.and_then(|selector| Selector::try_from(selector.clone()).ok());
+        selector.is_some_and(|selector| selector.matches(&unlabelled))
     };
-    [WRITE, READ].into_iter().filter(exists).collect()
-}
-
-/// One sentence for each loss.
-pub(super) fn ended(before: Version<'_>, after: Version<'_>) -> Vec<String> {
-    let [was, is] = [before, after].map(|(cluster, _)| cluster.spec.auth.access_mode());
-    let mut ended = Vec::new();
-    if is.protects_reads() && !was.protects_reads() {
-        ended.push("queries without a token are refused".to_owned());
+    let for_tenants = |spec: &TracingClusterSpec| selects_any(spec.auth.tenancy.namespace_selector.as_ref());
+    let for_senders = |spec: &TracingClusterSpec| selects_any(spec.auth.sender_selector());
+    let mut findings = Vec::new();
+    if for_tenants(new) && !for_tenants(old) {
+        findings
+            .push(ProtectionEnds.of("any namespace may hold a TracingTenant (spec.auth.tenancy.namespaceSelector)"));
     }
-    if is == AccessMode::Required && was != AccessMode::Required {
-        ended.push("spans without a token are refused".to_owned());
+    if for_senders(new) && !for_senders(old) {
+        let sentence = "any namespace gets the write token (spec.auth.access.senderNamespaceSelector)";
+        findings.push(ProtectionEnds.of(sentence));
     }
-    // An open cluster has issued no tokens, and asks for none.
-    if was != AccessMode::Open && is != AccessMode::Open {
-        ended.extend(of_tokens(before, after));
-        let kept = identities(after);
-        let lost = identities(before)
-            .into_iter()
-            .filter(|old| !kept.iter().any(|new| covers(new, old)));
-        ended.extend(lost.map(|old| format!("the grant {} ends, or admits less", old.name)));
+    findings
+}
+
+/// The ends of sentences about what clients can do without a token, beyond the Services inside Kubernetes.
+fn unguarded_entries(spec: &TracingClusterSpec, mode: AccessMode) -> BTreeSet<String> {
+    let (exposure, receivers) = (&spec.exposure, &spec.receivers);
+    let mut entries = BTreeSet::new();
+    for (entry, is_open, has_queries) in [
+        ("a node port", exposure.service.r#type != ServiceType::ClusterIP, true),
+        (
+            "a load balancer",
+            exposure.service.r#type == ServiceType::LoadBalancer,
+            true,
+        ),
+        ("an Ingress", exposure.ingress.enabled, exposure.ingress.queries),
+        ("a Gateway", exposure.gateway.enabled, exposure.gateway.queries),
+        ("a Route", exposure.route.enabled, exposure.route.query_host.is_some()),
+    ] {
+        if is_open && mode != AccessMode::Required {
+            entries.insert(format!("send spans through {entry}"));
+        }
+        if is_open && has_queries && !mode.protects_reads() {
+            entries.insert(format!("read spans through {entry}"));
+        }
     }
-    ended
-}
-
-fn of_tokens((before, former_tenants): Version<'_>, (after, tenants): Version<'_>) -> Vec<String> {
-    let kept = ledger::grants(after, tenants);
-    let ends = ledger::grants(before, former_tenants).into_iter().filter_map(|old| {
-        let is_changed = |old: &Option<String>, new: &Option<String>| new.is_some() && new != old;
-        let effect = match kept
-            .iter()
-            .find(|new| new.namespace == old.namespace && new.secret == old.secret)
-        {
-            None => "ends",
-            Some(new) if is_changed(&old.revoke, &new.revoke) => "is revoked",
-            Some(new) if is_changed(&old.renew, &new.renew) => "is replaced, and ends in a week",
-            Some(new) if !includes(&new.roles, &old.roles) || !has_tenants(&new.tenants, &old.tenants) => {
-                "loses a role or a tenant"
-            }
-            Some(_) => return None,
-        };
-        Some(format!("the token of Secret {} {effect}", old.secret_id()))
-    });
-    ends.collect()
-}
-
-/// The grants for JWTs and certificates, each with the URL of its issuer.
-fn identities((cluster, tenants): Version<'_>) -> Vec<Grant> {
-    let api_server = ServiceAccountIssuer {
-        issuer: names::KUBERNETES.to_owned(),
-        keys: String::new(),
-    };
-    let mut settings = AccessSettings::default();
-    jwt::add(&mut settings, cluster, tenants, Some(&api_server));
-    for proof in settings.grants.iter_mut().flat_map(|grant| &mut grant.jwt) {
-        proof.issuer = settings.issuers[&proof.issuer].issuer.clone();
+    for (protocol, is_open) in [
+        ("Jaeger", receivers.jaeger.enabled && receivers.jaeger.udp),
+        ("X-Ray", receivers.xray.enabled),
+    ] {
+        if is_open && mode == AccessMode::Required {
+            entries.insert(format!("send spans to the UDP port of {protocol}"));
+        }
     }
-    settings.grants
+    entries
 }
 
-fn covers(new: &Grant, old: &Grant) -> bool {
-    (&new.jwt, &new.certificate, &new.tenants_from) == (&old.jwt, &old.certificate, &old.tenants_from)
-        && includes(&new.roles, &old.roles)
-        && has_tenants(&new.tenants, &old.tenants)
+fn has_views(cluster: &Cluster, tenant: &str) -> bool {
+    let mut own = cluster.tenants.active().filter(|verdict| verdict.tenant_id == tenant);
+    !cluster.shows_all_spans(tenant, own.any(|verdict| verdict.has_views), None)
 }
 
-/// The grants of a cluster with one tenant name none.
-fn has_tenants(new: &[String], old: &[String]) -> bool {
-    new.is_empty() || new.iter().any(|tenant| tenant == settings::access::ANY_TENANT) || includes(new, old)
-}
-
-fn includes<T: PartialEq>(all: &[T], some: &[T]) -> bool {
-    some.iter().all(|one| all.contains(one))
+/// The tenants that have views, and whose spec asks for a data source with all spans all the same.
+fn bypassed_views(cluster: &Cluster) -> BTreeSet<&str> {
+    let asking = cluster.tenants.active();
+    let asking = asking.filter(|verdict| verdict.grafana.enabled == Some(true));
+    let own = (cluster.spec.grafana.datasource.enabled == Some(true)).then_some(SINGLE_TENANT);
+    let tenants = asking.map(|verdict| verdict.tenant_id.as_str()).chain(own);
+    tenants.filter(|tenant| has_views(cluster, tenant)).collect()
 }

@@ -470,6 +470,7 @@ fn the_preview_names_each_change_of_the_pool() {
     let resources = |spec: &Value| Resources {
         cluster: serde_json::from_value::<TracingCluster>(resource(spec)).unwrap(),
         tenants: Vec::new(),
+        senders: Default::default(),
     };
     let pool = json!({"scanners": {}});
     for (before, after, changes) in [
@@ -507,6 +508,6 @@ fn the_preview_names_each_change_of_the_pool() {
     ] {
         let found = preview(&resources(&before), &resources(&after), &Observed::default()).unwrap();
         assert_eq!(found.scanners, changes, "{after}");
-        assert!(!found.is_destructive());
+        assert_eq!(found.is_destructive(), after["hibernated"] == true, "{after}");
     }
 }

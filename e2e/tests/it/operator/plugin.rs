@@ -58,7 +58,9 @@ pub(super) async fn commands_work(harness: &Harness) {
         (json!({"retension": {}}), 1, "unknown field"),
     ] {
         let (file, stored) = (harness.scratch.path().join("edit.json"), harness.cluster("main").await);
-        let mut manifest = json!({"kind": "TracingCluster", "metadata": {"name": "main"}, "spec": stored["spec"]});
+        let mut manifest = json!({
+            "apiVersion": stored["apiVersion"], "kind": "TracingCluster", "metadata": {"name": "main"}, "spec": stored["spec"],
+        });
         manifest["spec"]
             .as_object_mut()
             .unwrap()

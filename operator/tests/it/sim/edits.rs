@@ -41,6 +41,7 @@ impl Operated {
         Resources {
             cluster,
             tenants: Vec::new(),
+            senders: BTreeSet::new(),
         }
     }
 
@@ -214,7 +215,8 @@ fn only_a_stricter_rule_is_destructive() {
             None,
         ),
         (retention(json!({"keep": []})), None),
-        (json!({"spec": {"replicas": 4, "hibernated": true}}), None),
+        (json!({"spec": {"replicas": 4, "paused": true}}), None),
+        (json!({"spec": {"hibernated": true}}), Some("all nodes stop")),
         (retention(json!({"default": "10d"})), Some("spans older than 10d")),
         (retention(json!({"thinAfter": "1d"})), Some("traces older than 1d")),
         (retention(json!({"keep": ["{ false }"]})), Some("traces older than")),
