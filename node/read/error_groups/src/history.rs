@@ -5,11 +5,11 @@ use std::ops::Range;
 
 use counts::{Breakdown, DAY_MINUTES, Details, Plan, Scanning, Series, Table, Tally};
 
-use crate::GroupId;
 use crate::name::Name;
 use crate::release::{Release, has_brought};
 use crate::renaming::FormerError;
 use crate::status::{Day, Evidence, Judgement};
+use crate::{GroupId, Status};
 
 /// The days of some series together.
 #[derive(Debug, Default)]
@@ -55,8 +55,34 @@ struct ServiceHistory<'a> {
     activity: Vec<Day>,
     unlisted: Vec<Day>,
     releases: Vec<Release<'a>>,
-    /// Its groups, each with its first and last occurrence.
-    groups: Vec<(Name<'a>, Range<u64>)>,
+    /// Its groups by [`Name::without_host`]. A service may have thousands, so no judgement visits them all.
+    errors: HashMap<(&'a str, &'a str), ErrorHistory<'a>>,
+    /// The groups that began before the history is complete.
+    former: Vec<FormerError<'a>>,
+}
+
+/// The groups of a service that differ only in their hosts.
+#[derive(Debug, Default)]
+struct ErrorHistory<'a> {
+    has_hosts: bool,
+    /// The groups without a host, each with its first occurrence.
+    hostless: Vec<(Name<'a>, u64)>,
+}
+
+impl<'a> ServiceHistory<'a> {
+    fn add_group(&mut self, name: &Name<'a>, whole: Day, complete_from: u64) {
+        let error = self.errors.entry(name.without_host()).or_default();
+        match name.host.is_empty() {
+            true => error.hostless.push((name.clone(), whole.first)),
+            false => error.has_hosts = true,
+        }
+        if whole.first <= complete_from {
+            self.former.push(FormerError {
+                text: name.error,
+                has_vanished: whole.last <= complete_from,
+            });
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -134,9 +160,10 @@ impl<'a> History<'a> {
                 .push(Release { name, days });
         }
         for (name, series) in &groups {
-            let whole = Days::of(series).whole();
-            let of_service = &mut services.entry(name.into()).or_default().groups;
-            of_service.extend(whole.map(|whole| (name.clone(), whole.first..whole.last)));
+            if let Some(whole) = Days::of(series).whole() {
+                let service = services.entry(name.into()).or_default();
+                service.add_group(name, whole, complete_from_unix_nanos.unwrap_or(0));
+            }
         }
         Self {
             groups,
@@ -166,25 +193,23 @@ impl<'a> History<'a> {
 
     /// Whether the group's error has groups with a host.
     pub(crate) fn has_hosts(&self, name: &Name<'a>) -> bool {
-        let mut groups = self.service(name).groups.iter();
-        groups.any(|(other, _)| !other.host.is_empty() && other.has_error_of(name))
+        let error = self.service(name).errors.get(&name.without_host());
+        error.is_some_and(|error| error.has_hosts)
     }
 
     /// Whether the group may have occurred under another id before `first`. A host's name can be lost, and the grouping can change.
     fn may_be_renamed(&self, name: &Name<'a>, first: u64) -> bool {
         let complete_from = self.complete_from_unix_nanos.unwrap_or(0);
-        let groups = self.service(name).groups.iter();
-        let mut earlier = groups.filter(|(other, time)| other != name && time.start < first);
+        let service = self.service(name);
+        let mut hostless = service
+            .errors
+            .get(&name.without_host())
+            .into_iter()
+            .flat_map(|error| &error.hostless);
         let follows_change = complete_from > 0 && first >= complete_from;
-        let has_former_id = earlier.any(|(other, time)| {
-            let former = FormerError {
-                text: other.error,
-                has_vanished: time.end <= complete_from,
-            };
-            (other.host.is_empty() && other.has_error_of(name))
-                || (follows_change && time.start <= complete_from && former.may_go_on_as(name.error))
-        });
-        has_former_id || (follows_change && self.has_example_before(name, complete_from))
+        let has_former_text = || service.former.iter().any(|former| former.may_go_on_as(name.error));
+        hostless.any(|(other, began)| other != name && *began < first)
+            || (follows_change && (has_former_text() || self.has_example_before(name, complete_from)))
     }
 
     /// Thinning drops the texts of an earlier grouping from a block's counts. The kept spans remain as examples of today's groups.
@@ -201,7 +226,7 @@ impl<'a> History<'a> {
             unlisted: &service.unlisted,
             // The members of the group of unlisted errors change, so it is never new.
             complete_from: self.complete_from_unix_nanos.filter(|_| !name.is_other),
-            may_be_renamed: self.may_be_renamed(name, occurrences[0].first),
+            may_be_renamed: false,
         }
     }
 
@@ -218,10 +243,9 @@ impl<'a> History<'a> {
         let release = named(first_release).filter(|release| !release.name.is_empty())?;
         let has_earlier = seen_in.any(|name| named(name).is_some_and(|other| other.start() < release.start()));
         let whole = [days.whole()?];
-        let evidence = self.evidence(name, &whole);
-        let known_since = evidence.known_since(whole[0].first)?;
-        (!has_earlier && !evidence.may_be_renamed && has_brought(release, releases, whole[0], known_since))
-            .then(|| release.name.to_owned())
+        let known_since = self.evidence(name, &whole).known_since(whole[0].first)?;
+        let is_brought = !has_earlier && has_brought(release, releases, whole[0], known_since);
+        (is_brought && !self.may_be_renamed(name, whole[0].first)).then(|| release.name.to_owned())
     }
 
     /// `in_window` has the group's occurrences in the window, which a scan may know and the history lack.
@@ -233,7 +257,12 @@ impl<'a> History<'a> {
             let last = occurrences.first().map_or(day.last, |next| day.last.min(next.first));
             occurrences.insert(0, Day { last, ..day });
         }
-        (!occurrences.is_empty()).then(|| self.evidence(name, &occurrences).judge(window))
+        let first = occurrences.first()?.first;
+        let mut evidence = self.evidence(name, &occurrences);
+        // The search for a former id may compare many texts, and only a group that would be new needs it.
+        evidence.may_be_renamed =
+            evidence.judge(window.clone()).status == Status::New && self.may_be_renamed(name, first);
+        Some(evidence.judge(window))
     }
 }
 
@@ -244,7 +273,7 @@ mod tests {
     use counts::{Key, Seen, Service, Subject};
 
     use super::*;
-    use crate::{NANOS, Status};
+    use crate::NANOS;
 
     const DAY: u64 = 86_400 * NANOS;
 
@@ -287,6 +316,16 @@ mod tests {
         assert_eq!(status(&[("HTTP 500", 2), named]), Status::Unknown);
         assert_eq!(status(&[("KeyError: 'a'", 2), named]), Status::New);
         assert_eq!(status(&[("NameError: a", 2), ("NameError: a", 5), named]), Status::New);
+    }
+
+    #[test]
+    fn each_of_thousands_of_groups_is_judged_by_its_own_history() {
+        let texts = Vec::from_iter((0..5_000).map(|number| format!("Failure{number}: no answer")));
+        let mut errors = Vec::from_iter(texts.iter().map(|text| (text.as_str(), 5)));
+        errors.push(("KeyError: 'a'", 9));
+        assert_eq!(status(&errors), Status::New);
+        errors.push((&texts[17], 9));
+        assert_eq!(status(&errors), Status::Ongoing);
     }
 
     #[test]

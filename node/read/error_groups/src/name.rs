@@ -49,9 +49,9 @@ impl<'a> Name<'a> {
         GroupId(group.id())
     }
 
-    /// Whether both differ at most in their hosts.
-    pub(crate) fn has_error_of(&self, other: &Self) -> bool {
-        (self.error, self.span_name) == (other.error, other.span_name)
+    /// The error and the span name, which the groups of a service's hosts share.
+    pub(crate) fn without_host(&self) -> (&'a str, &'a str) {
+        (self.error, self.span_name)
     }
 
     /// The conditions on its spans, besides that on their service. `has_hosts`: its error also has groups with a host.
