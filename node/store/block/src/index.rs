@@ -515,6 +515,18 @@ impl BlockIndex {
         }
     }
 
+    /// [`BlockIndex::tail_may_hold`] for any of the `types` that an attribute can have, with one search for the key.
+    pub(crate) fn tail_may_hold_key(&self, group: usize, key: &[u8], types: usize) -> bool {
+        let Some(fence) = self.fences.get(group) else {
+            return false;
+        };
+        let numbers = self.attribute_stats.numbers(key);
+        numbers
+            .iter()
+            .any(|number| fence.tail_keys.binary_search(number).is_ok())
+            || (numbers.len() < types && fence.tail_is_open && !self.lacks_key(key))
+    }
+
     /// Adds this section's attributes to the statistics of a block it will be merged into.
     pub fn add_stats(&self, stats: &mut BlockStats) {
         stats.spans += self.totals.spans;

@@ -139,6 +139,13 @@ impl StoredStats {
         self.by_key.get(place).copied()
     }
 
+    /// The numbers of a key's entries, one for each of its types.
+    pub(super) fn numbers(&self, key: &[u8]) -> &[u32] {
+        let key_of = |number: &u32| Some(self.order(*number)?.0);
+        let from_key = &self.by_key[self.by_key.partition_point(|number| key_of(number) < Some(key))..];
+        &from_key[..from_key.iter().take_while(|number| key_of(number) == Some(key)).count()]
+    }
+
     /// Whether an entry of any type has this key.
     pub(super) fn has_key(&self, key: &[u8]) -> bool {
         self.by_key

@@ -17,6 +17,13 @@ use crate::section::owner_attribute;
 
 /// A shorter substring is in most columns.
 const NEEDLE_BYTES_MIN: usize = 4;
+const VALUE_TYPES: [ValueType; 5] = [
+    ValueType::String,
+    ValueType::Int,
+    ValueType::Double,
+    ValueType::Bool,
+    ValueType::Raw,
+];
 
 impl RowGroup {
     /// The columns of a span attribute: its dedicated columns, and its values in the tail. Empty if no row has it.
@@ -37,7 +44,7 @@ impl RowGroup {
 
     /// Decodes the file columns of `key` with `read`, and leaves out the empty ones.
     fn own_columns(&self, key: &[u8], read: impl Fn(usize) -> Result<Column>) -> Result<Vec<Column>> {
-        let numbers = attribute_types(key).filter_map(|attribute| self.index.attribute_column(&attribute));
+        let numbers = dedicated_columns(&self.index, key);
         let mut columns = numbers.map(read).collect::<Result<Vec<_>>>()?;
         columns.retain(|column| !column.view().values.is_empty());
         Ok(columns)
@@ -52,9 +59,7 @@ impl RowGroup {
 
     /// The file columns that [`RowGroup::attribute`] reads for `key` in a row group.
     pub fn attribute_columns(index: &BlockIndex, group: usize, key: &[u8]) -> Vec<usize> {
-        let mut columns: Vec<usize> = attribute_types(key)
-            .filter_map(|a| index.attribute_column(&a))
-            .collect();
+        let mut columns = Vec::from_iter(dedicated_columns(index, key));
         if tail_may_hold(index, group, key) {
             columns.push(Field::Tail.ordinal());
         }
@@ -185,13 +190,16 @@ fn may_contain(chunk: &Chunk<'_>, rows: Option<&[u32]>, finder: &Finder<'_>) -> 
 }
 
 fn tail_may_hold(index: &BlockIndex, group: usize, key: &[u8]) -> bool {
-    attribute_types(key).any(|attribute| index.tail_may_hold(group, &attribute))
+    index.tail_may_hold_key(group, key, VALUE_TYPES.len())
 }
 
-fn attribute_types(key: &[u8]) -> impl Iterator<Item = AttributeKey> {
-    use ValueType::{Bool, Double, Int, Raw, String};
-    let types = [String, Int, Double, Bool, Raw];
-    types.into_iter().map(move |t| AttributeKey::new(key, t))
+/// The file columns of a key, one for each of its types that has one.
+fn dedicated_columns(index: &BlockIndex, key: &[u8]) -> impl Iterator<Item = usize> {
+    let mut attribute = AttributeKey::new(key, ValueType::String);
+    VALUE_TYPES.into_iter().filter_map(move |value_type| {
+        attribute.value_type = value_type;
+        index.attribute_column(&attribute)
+    })
 }
 
 impl BlockIndex {
