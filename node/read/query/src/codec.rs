@@ -9,6 +9,7 @@
 //! sent as [`WithComparisons`].
 
 mod plans;
+mod series;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,8 +22,7 @@ use crate::budget::Limits;
 use crate::field::{Field, Intrinsic, Name, Spelling, scope_from_word, scope_word};
 use crate::metrics::attributes::{AttributeCounts, Comparison};
 use crate::metrics::exemplars::ExemplarTraces;
-use crate::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
-use crate::metrics::sketch::Sketch;
+use crate::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket};
 use crate::metrics::{Intervals, MetricsPartial, MetricsRequest};
 use crate::source::TimeRange;
 use crate::value::{SpanKind, Static, Status};
@@ -388,7 +388,6 @@ impl_codec! {
     TraceMatch { trace_id, start_unix_nanos, duration_nanos, root, spansets, services }
     Log2Bucket { is_duration, exponent }
     Exemplar { hash, trace_id, span_id, unix_nanos, value }
-    Measured { min, max, sum_ints, sum_nanos, sum_floats, sketch, powers }
     Bucket { count, measured, exemplar }
     MetricsPartial { legs }
     SearchRequest { window, limit, spans_per_spanset, after }
@@ -494,35 +493,6 @@ impl Codec for Place {
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
         <(u64, TraceId)>::read(from).map(|(key, trace)| Self::new(key, trace))
-    }
-}
-
-impl Codec for Sketch {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.codes().collect::<Vec<_>>().write(out);
-    }
-    fn read(from: &mut &[u8]) -> Read<Self> {
-        let (mut sketch, mut total) = (Self::default(), 0_u64);
-        for (code, count) in Vec::<(i32, u64)>::read(from)? {
-            total = total.checked_add(count).ok_or(Malformed)?;
-            sketch.add_code(code, count);
-        }
-        Ok(sketch)
-    }
-}
-
-/// Encoded as a map of buckets by interval.
-impl Codec for Timeline {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.iter().len().write(out);
-        for (index, bucket) in self.iter() {
-            index.write(out);
-            bucket.write(out);
-        }
-    }
-    fn read(from: &mut &[u8]) -> Read<Self> {
-        // A map, so that a repeated interval is not added up, which could overflow.
-        Ok(BTreeMap::<u32, Bucket>::read(from)?.into_iter().collect())
     }
 }
 

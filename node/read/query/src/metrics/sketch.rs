@@ -4,6 +4,7 @@
 //! Merging adds counts, so it is lossless and commutative. Values below [`SMALLEST`] in magnitude count as zero.
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use model::cells::Durations;
 pub use model::log_buckets::NanosCodes;
 use model::log_buckets::representative;
@@ -73,6 +74,19 @@ impl Counts {
             }),
             Counts::Many { counts, .. } => counts.len(),
         }
+    }
+
+    /// A table of the codes of single values; `None` if it would be sparse. Unlike a list, it needs no sorting.
+    fn table_of(values: impl Iterator<Item = u16> + Clone) -> Option<Counts> {
+        let (first, last) = values.clone().minmax().into_option()?;
+        let range = usize::from(last - first) + 1;
+        if first == 0 || range > VALUES_MAX {
+            return None;
+        }
+        let mut counts = vec![0; range];
+        values.for_each(|code| counts[usize::from(code - first)] += ONE);
+        let first = first.into();
+        Some(Counts::Many { first, counts })
     }
 
     /// Turns a long list into a table.
@@ -207,7 +221,7 @@ impl Sketch {
     }
 
     /// Builds a sketch from the codes of at most [`VALUES_MAX`] values.
-    pub(super) fn of_values(codes: Vec<u16>) -> Sketch {
+    pub(crate) fn of_values(codes: Vec<u16>) -> Sketch {
         Sketch {
             count: codes.len() as u64 * ONE,
             form: Form::Values(codes),
@@ -299,8 +313,18 @@ impl Sketch {
             (Form::Values(_), _) if are_few => {
                 return other.codes().for_each(|(code, count)| self.add_code(code, count));
             }
-            (Form::Counted(_, Counts::Many { .. }), Form::Values(theirs)) => {
-                return theirs.iter().for_each(|code| self.add_code((*code).into(), ONE));
+            (Form::Values(mine), Form::Values(theirs))
+                if let Some(table) = Counts::table_of(mine.iter().chain(theirs).copied()) =>
+            {
+                self.form = Form::Counted(0, table);
+            }
+            (Form::Counted(zeros, mine @ Counts::Many { .. }), Form::Values(theirs)) => {
+                for code in theirs {
+                    match code {
+                        0 => *zeros += ONE,
+                        _ => mine.add((*code).into(), ONE),
+                    }
+                }
             }
             (Form::Counted(zeros, mine), Form::Counted(their_zeros, theirs)) => {
                 *zeros += their_zeros;

@@ -3,6 +3,7 @@
 use model::log_buckets::RELATIVE_ERROR;
 use model::weight::ONE;
 use proptest::prelude::*;
+use query::codec::{decode, encode};
 use query::metrics::sketch::{Counts, Form, Sketch};
 
 #[test]
@@ -40,6 +41,16 @@ fn an_outlier_does_not_create_a_large_table() {
     assert_eq!(sketch.codes().last(), Some((3_000, ONE)));
 }
 
+#[test]
+fn a_sketch_travels_with_two_bytes_for_a_value_or_a_code() {
+    let mut values = Sketch::default();
+    (1..=400).for_each(|millis| values.add(f64::from(millis) / 1e3));
+    let counted = Sketch::of_codes(0, (49_000..49_400).map(|code| (code, 100 * ONE)).collect());
+    for sketch in [values, counted] {
+        assert!(encode(&sketch).len() < 820);
+    }
+}
+
 proptest! {
     #[test]
     fn merging_equals_adding_for_every_representation(
@@ -53,6 +64,26 @@ proptest! {
                 added.add_code(code, count);
             }
             merged.merge(&sketch);
+            prop_assert_eq!(&merged, &added);
+        }
+    }
+
+    #[test]
+    fn merging_sent_sketches_equals_adding(
+        parts in proptest::collection::vec(
+            proptest::collection::vec(prop_oneof![500 => 49_000..49_300i32, 1 => Just(0), 1 => Just(51_000)], 0..700),
+            1..6,
+        ),
+        weight in prop::sample::select(vec![ONE, ONE, 3 * ONE, ONE + 1]),
+    ) {
+        let (mut merged, mut added) = (Sketch::default(), Sketch::default());
+        for part in parts {
+            let mut sketch = Sketch::default();
+            for code in part {
+                sketch.add_code(code, weight);
+                added.add_code(code, weight);
+            }
+            merged.merge(&decode(&encode(&sketch)).unwrap());
             prop_assert_eq!(&merged, &added);
         }
     }
