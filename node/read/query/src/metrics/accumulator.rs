@@ -9,6 +9,7 @@
 //! Invariants: a chunk that has been added is in a tally or in the sum whenever the locks are free. No thread reads storage or yields
 //! its processor while it holds a lock. Tallies are charged to the budget, and are emptied when memory is short.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use model::BlockId;
@@ -44,6 +45,8 @@ pub type Target<'a> = (&'a Accumulator, Option<BlockId>);
 pub struct Accumulator {
     tallies: Vec<Mutex<Tallies>>,
     sum: Mutex<Charged<MetricsPartial>>,
+    /// By pipeline: the hashes of exemplars above this one have lost against chunks that were added before.
+    exemplar_hashes_max: Vec<AtomicU64>,
     hook: BlockHook,
     budget: Budget,
 }
@@ -73,6 +76,7 @@ impl Accumulator {
                 value: MetricsPartial::new(plan),
                 held: 0,
             }),
+            exemplar_hashes_max: plan.legs.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
             hook,
             budget: budget.without_pause(),
         }
@@ -102,6 +106,14 @@ impl Accumulator {
         Ok((value, held))
     }
 
+    /// The greatest hash of an exemplar that may still be shown. A block that is kept apart needs all of its own.
+    pub(super) fn exemplar_hash_max(&self, block: Option<BlockId>, leg: usize) -> u64 {
+        match block {
+            Some(_) => u64::MAX,
+            None => self.exemplar_hashes_max[leg].load(Ordering::Relaxed),
+        }
+    }
+
     /// Lets `add` count a chunk in a tally of the pipeline `leg`. If it has to begin a new tally, it returns the former one.
     pub(super) fn tally(
         &self,
@@ -120,6 +132,9 @@ impl Accumulator {
         let Charged { value: tally, held } = &mut tallies.by_pipeline[leg];
         self.budget.release(std::mem::take(held));
         self.flush(block, leg, add(tally))?;
+        if let Some(tally) = tally {
+            self.exemplar_hashes_max[leg].fetch_min(tally.exemplar_hash_max(), Ordering::Relaxed);
+        }
         let bytes = tally.as_ref().map_or(0, Tally::held_bytes);
         let fits = bytes as u64 <= TALLY_BYTES_MAX.min(self.budget.memory_free() / MEMORY_SHARE / count);
         if fits && self.budget.hold(bytes).is_ok() {

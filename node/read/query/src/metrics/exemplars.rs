@@ -108,10 +108,15 @@ impl ExemplarTraces {
         self.hashes.contains(&hash)
     }
 
+    /// The greatest hash that can still be chosen.
+    pub(super) fn hash_max(&self) -> u64 {
+        let worst = self.hashes.last().filter(|_| self.hashes.len() >= self.most);
+        worst.copied().unwrap_or(u64::MAX)
+    }
+
     pub(crate) fn merge(&mut self, other: ExemplarTraces) {
         self.most = self.most.max(other.most);
-        let worst = self.hashes.last().copied().filter(|_| self.hashes.len() >= self.most);
-        self.hashes.extend(other.hashes.range(..=worst.unwrap_or(u64::MAX)));
+        self.hashes.extend(other.hashes.range(..=self.hash_max()));
         while self.hashes.len() > self.most {
             self.hashes.pop_last();
         }

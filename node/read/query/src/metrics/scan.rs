@@ -470,8 +470,12 @@ fn measure(
                 .find_map(|item| seconds(&item.spelled())),
         })
     };
+    let hash_max = accumulator.map_or(u64::MAX, |(accumulator, block)| {
+        accumulator.exemplar_hash_max(block, at)
+    });
     let candidates = match plan.exemplars {
         0 => ExemplarCandidates::default(),
+        _ if origin.is_some_and(|origin| *origin.hashes.start() > hash_max) => ExemplarCandidates::default(),
         most => exemplars::choose_candidates(ctx, most, origin, counted, &|row| series_cells.at(row), &shown)?,
     };
     let shape = Shape {

@@ -312,6 +312,10 @@ impl Tally {
         self.chosen.merge(candidates.chosen);
     }
 
+    pub(super) fn exemplar_hash_max(&self) -> u64 {
+        self.chosen.hash_max()
+    }
+
     /// Adds a span duration for each row of the batch; negative ones count as zero.
     pub(super) fn measure(&mut self, batch: &Batch, durations: &[i64], weights: &RowWeights) {
         let slots = || batch.slots.iter().zip(durations.iter().map(|nanos| (*nanos).max(0)));

@@ -217,6 +217,24 @@ async fn a_rare_service_gets_an_exemplar_from_each_of_its_traces() {
     }
 }
 
+/// A first run skips the row groups whose exemplars cannot win. A repeated query records each block, and so skips none.
+#[tokio::test(flavor = "multi_thread")]
+async fn skipped_row_groups_change_no_exemplar() {
+    let mut fixture = Fixture::new();
+    fixture.row_group_spans = Some(10_000);
+    for third in [0..32_000, 32_000..64_000, 64_000..96_000] {
+        send_with_ids(&mut fixture, third, 96_000, scattered_id);
+    }
+    fixture.flush().await;
+    for filter in ["{ }", "{ status = error }", r#"{ resource.service.name = "s7" }"#] {
+        let query = format!("{filter} | rate() with(exemplars=20)");
+        let (first, _) = fixture.measure(&query, steps(100)).await;
+        let (repeated, _) = fixture.measure(&query, steps(100)).await;
+        assert!(first.series[0].exemplars.len() > 10, "{filter}");
+        assert_eq!(first.series[0].exemplars, repeated.series[0].exemplars, "{filter}");
+    }
+}
+
 /// The home node of every block. It refuses its scans, which then run locally.
 #[derive(Debug, Default)]
 struct RefusingPeer {
