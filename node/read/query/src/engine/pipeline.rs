@@ -151,8 +151,13 @@ impl<'p, 'c> Run<'p, 'c> {
             if let Some(split_rows) = &split_rows {
                 let mut of_parts = found.clone();
                 of_parts.intersect_with(split_rows);
-                for ordinal in self.ctx.traces_of_rows(&of_parts)?.iter() {
-                    parts.entry(ordinal).or_default().add(Marks::of(i));
+                let ordinals = self.ctx.traces_of_rows(&of_parts)?;
+                match parts.is_empty() {
+                    // A map is built several times faster from ascending keys than by inserting them.
+                    true => parts = ordinals.iter().map(|ordinal| (ordinal, Marks::of(i))).collect(),
+                    false => ordinals
+                        .iter()
+                        .for_each(|ordinal| parts.entry(ordinal).or_default().add(Marks::of(i))),
                 }
                 found.remove_all(split_rows);
             }

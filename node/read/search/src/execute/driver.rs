@@ -31,6 +31,9 @@ use crate::stats::ScanStats;
 /// Traces of the first job in [`JoinOrder::Newest`]. Each further job joins three times as many as all earlier jobs together, which
 /// bounds how often a row group is reread.
 const JOINED_FIRST: usize = 16;
+/// In [`JoinOrder::Newest`], a job with more long traces looks in the blocks of all long traces. Most such jobs are skipped, and
+/// finding their own blocks would cost more than the search.
+const NARROWED_MAX: usize = 1024;
 
 /// Row groups that the coordinating node has sent, and the traces in them that it joins itself.
 pub(crate) type Assignment = (Vec<Job>, SplitSet);
@@ -150,7 +153,10 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
             let Job::Join { traces, places, .. } = job else {
                 continue;
             };
-            let (long, mut records) = (self.long.among(traces), places.records.clone());
+            let is_narrowed = self.operator.join_order() != JoinOrder::Newest || traces.len() <= NARROWED_MAX;
+            let own = is_narrowed.then(|| self.long.among(traces));
+            let long = own.as_ref().unwrap_or(&self.long);
+            let mut records = places.records.clone();
             records.extend(self.snapshot.blocks().filter(|record| long.may_be_in(record)).cloned());
             records.sort_by_key(|record| record.id);
             records.dedup_by_key(|record| record.id);
@@ -204,8 +210,11 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
             ..Stage::default()
         });
         self.run(jobs).await?;
-        let waiting = self.stages.take_waiting(&self.context.budget).into_iter();
-        Ok(waiting.map(|(trace, (pieces, _))| (trace, pieces)).collect())
+        let mut waiting = self.stages.take_waiting(&self.context.budget);
+        waiting.sort_unstable_by_key(|(trace, _)| *trace);
+        Ok(Vec::from_iter(
+            waiting.into_iter().map(|(trace, (pieces, _))| (trace, pieces)),
+        ))
     }
 }
 

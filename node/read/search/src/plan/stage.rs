@@ -1,10 +1,9 @@
 //! The stages of a scan: batches of a window's blocks, with their split traces.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
 use parking_lot::{Mutex, RwLock};
 use query::budget::Budget;
@@ -58,15 +57,15 @@ impl Piece {
 /// A split trace, and the first and last stage in which it was seen.
 pub(crate) type Waiting = (TraceId, (Piece, RangeInclusive<usize>));
 
-/// Memory charged for each of them.
-const WAITING_BYTES: usize = 2 * size_of::<Waiting>();
+/// Memory charged for each of them, with the free places of a table that has just grown.
+const WAITING_BYTES: usize = 3 * size_of::<Waiting>();
 
 /// The stages that a query has started. Stages run in sequence, so all chunks being scanned belong to the last one.
 #[derive(Debug, Default)]
 pub(crate) struct Stages {
     current: RwLock<Arc<Stage>>,
     places: RwLock<Vec<Arc<JoinedPlaces>>>,
-    waiting: Mutex<BTreeMap<TraceId, (Piece, RangeInclusive<usize>)>>,
+    waiting: Mutex<HashMap<TraceId, (Piece, RangeInclusive<usize>)>>,
 }
 
 impl Stages {
@@ -108,7 +107,7 @@ impl Stages {
             .max()
     }
 
-    /// Ascending by trace.
+    /// The traces are in no particular order.
     pub(crate) fn take_waiting(&self, budget: &Budget) -> Vec<Waiting> {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         budget.release(waiting.len() * WAITING_BYTES);

@@ -329,15 +329,16 @@ impl Search {
     /// A span matches by a row that matches or adds to it, and a piece with such a row is a candidate. So the candidates' rows bound
     /// the spans that `count()` can find, except in a search for running spans, which skips the pieces without one.
     fn pieces(&self, chunk: &dyn Chunk, split: &[SplitCandidate]) -> query::Result<Vec<(TraceId, Piece)>> {
+        if split.is_empty() || self.plan.spans_min() <= 1 || self.plan.needs_running() {
+            return Ok(split.iter().map(Piece::of).collect());
+        }
         let mut pieces: BTreeMap<_, _> = split.iter().map(Piece::of).collect();
-        if !pieces.is_empty() && self.plan.spans_min() > 1 && !self.plan.needs_running() {
-            pieces.values_mut().for_each(|piece| piece.spans_max = 0);
-            let traces = chunk.traces()?;
-            for run in traces.ordinals.chunk_by(|one, next| one == next) {
-                pieces
-                    .entry(traces.ids[run[0] as usize])
-                    .and_modify(|piece| piece.spans_max += run.len());
-            }
+        pieces.values_mut().for_each(|piece| piece.spans_max = 0);
+        let traces = chunk.traces()?;
+        for run in traces.ordinals.chunk_by(|one, next| one == next) {
+            pieces
+                .entry(traces.ids[run[0] as usize])
+                .and_modify(|piece| piece.spans_max += run.len());
         }
         Ok(pieces.into_iter().collect())
     }
