@@ -158,7 +158,7 @@ pub(crate) fn zipkin(mut window: TimeRange) -> Plan {
         ),
         count(&displaced_calls, &format!("{SERVICE}, {PARENT_SERVICE}")),
         count_spans(
-            &format!("{{ {displaced_calls} }} < {{ parent.span:id = span:id }}"),
+            &format!("{{ {displaced_calls} }} < {{ span.zipkin.shared = true && parent.span:id = span:id }}"),
             &format!("{SERVICE}, {PARENT_SERVICE}"),
         ),
     ];

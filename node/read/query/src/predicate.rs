@@ -129,6 +129,12 @@ impl Predicate {
             Predicate::Match(field, _) | Predicate::Exists(field) if field.reads_step() => may_have_steps(chunk),
             Predicate::Exists(field) if marks_steps(field) => may_have_steps(chunk),
             Predicate::Match(field, matcher) => may_match_field(field, matcher, chunk),
+            Predicate::Exists(Field {
+                name: Name::Attribute(scope, key),
+                ..
+            }) => attribute_columns(*scope, key)
+                .iter()
+                .any(|column| chunk.may_satisfy(column, &|_| true)),
             Predicate::Linked(_, Some(spans)) => chunk.may_hold_any(spans.traces()),
             _ => true,
         }
@@ -316,11 +322,8 @@ pub(crate) fn expr_fields(expr: &Expr, out: &mut FieldSet) {
 
 /// The columns to probe for a value of the field. `None` if chunk metadata (Bloom filters) cannot rule the field out.
 fn probed_columns(field: &Field) -> Option<Vec<ColumnRef>> {
-    if field.of_parent {
-        return None;
-    }
+    // A trace that is whole in the chunk has its root and all parents there; other traces get relaxed filters.
     Some(match &field.name {
-        // A trace that is whole in the chunk has its root and ancestors there; other traces get relaxed filters.
         Name::Attribute(scope, key) | Name::Root(scope, key) => attribute_columns(*scope, key),
         Name::Request(key) => attribute_columns(Some(Scope::Span), key),
         Name::Intrinsic(which, _) if which.is_inherited() => source_columns(*which),

@@ -14,6 +14,7 @@ use model::tree::{NONE, Node};
 use model::{Scope, SpanTimes, TraceId};
 
 use super::bound::Bindings;
+use super::parents::StoredParents;
 use super::physical::{LogicalType, Physical, row_values};
 use super::tree::Tree;
 use crate::budget::{BATCH, Budget};
@@ -42,6 +43,7 @@ pub struct Context<'c> {
     /// The ordinal and the range of rows that [`Context::run`] has found last. Rows are mostly read in order.
     last_run: std::cell::Cell<Option<(u32, u32, u32)>>,
     roots: OnceCell<RowSet>,
+    pub(super) stored_parents: OnceCell<Option<StoredParents>>,
     trees: RefCell<HashMap<u32, Rc<Tree>>>,
     summaries: RefCell<HashMap<u32, Summary>>,
 }
@@ -141,6 +143,7 @@ impl<'c> Context<'c> {
             groups: OnceCell::new(),
             last_run: None.into(),
             roots: OnceCell::new(),
+            stored_parents: OnceCell::new(),
             trees: RefCell::default(),
             summaries: RefCell::default(),
         }
@@ -499,19 +502,6 @@ impl<'c> Context<'c> {
 
     fn id_at(&self, column: &ColumnRef, row: u32) -> Result<Option<[u8; 8]>> {
         id_in(&self.columns(column)?, row)
-    }
-
-    /// The row of the span's parent; `None` for a root or an orphan.
-    pub(crate) fn parent_row(&self, row: u32) -> Result<Option<u32>> {
-        let traces = self.traces()?;
-        let ordinal = traces.ordinals[row as usize];
-        if let Some(preorder) = self.preorder()?.filter(|_| traces.in_preorder) {
-            let parent = row.checked_sub(preorder.parent_distance[row as usize]);
-            return Ok(parent.filter(|parent| *parent != row && traces.ordinals[*parent as usize] == ordinal));
-        }
-        let run = self.run(ordinal)?;
-        let parent = self.tree(ordinal)?.parent[run.position(row).unwrap_or_default() as usize];
-        Ok((parent != NONE).then(|| run.row(parent)))
     }
 
     /// The span's parent id; `None` if it has none.

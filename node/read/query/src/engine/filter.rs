@@ -81,10 +81,7 @@ fn matching_rows(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) -> R
         Predicate::Match(field, matcher) => match_field(ctx, field, matcher, within)?,
         Predicate::Exists(field) => rows_with_value(ctx, field, within)?,
         Predicate::SameElement(same) => super::elements::rows(ctx, same, within)?,
-        Predicate::PerSpan(program) => {
-            let runner = Runner::new(ctx, program, &Choices::default())?;
-            per_row(ctx, within, |row| runner.is_true(ctx, row))?
-        }
+        Predicate::PerSpan(program) => Runner::new(ctx, program, &Choices::default())?.true_rows(ctx, within)?,
     };
     ctx.budget.spend_spans(ctx.rows)?;
     found.intersect_with(within);
@@ -334,6 +331,13 @@ fn match_stored_values(
             Ok(found)
         }
         Reader::Computed(value) if value.is_of_trace() => per_trace(ctx, field, matcher, within),
+        Reader::Computed(Computed::InTree(TreeValue::ChildCount)) if let Some(parents) = ctx.stored_parents()? => {
+            let accepts = |count: u32| matcher.accepts_static(&Static::Int(count.into()));
+            let by_count: [bool; 16] = std::array::from_fn(|count| accepts(count as u32));
+            Ok(RowSet::from_values_within(parents.child_counts(), within, |count| {
+                by_count.get(count as usize).copied().unwrap_or_else(|| accepts(count))
+            }))
+        }
         Reader::OfRoot(_) => per_trace(ctx, field, matcher, within),
         reader @ Reader::Cost(_) => per_row(ctx, &ctx.step_rows(within)?, |row| {
             Ok(reader.read(ctx, row)?.satisfies(matcher))

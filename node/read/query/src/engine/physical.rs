@@ -151,6 +151,16 @@ fn json(value: &Value) -> String {
 /// All stored values of `row` in the columns of one field; sorted if they come from several columns, whose relative order is
 /// arbitrary.
 pub(crate) fn row_values(columns: &[ColumnCow<'_>], row: u32, logical_type: LogicalType) -> Static {
+    // Most fields have one value in a row, which needs no list.
+    if let [column] = columns
+        && let view = column.view()
+        && let found = positions(&view, row)
+        && found.len() == 1
+        && let value = value_at(&view.values, found.start, logical_type)
+        && !matches!(value, Static::List(_))
+    {
+        return value;
+    }
     let mut found: Vec<Static> = Vec::new();
     let mut sources = 0;
     for column in columns {

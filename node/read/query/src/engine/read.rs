@@ -2,10 +2,14 @@
 
 use std::rc::Rc;
 
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 use model::Scope;
+use model::column::{Rows, Values};
 
 use super::context::{Context, TraceRun, service_column, text_or_empty};
 use super::elements::Chosen;
+use super::filter::per_row;
 use super::llm::{Ancestors, Costs, source_columns};
 use super::physical::{LogicalType, Physical, row_values, span_id_value};
 use super::request_scope::RequestValues;
@@ -17,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::field::source::{Computed, Source, TreeValue};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::predicate::attribute_columns;
+use crate::rowset::RowSet;
 use crate::source::{ColumnRef, Expected};
 use crate::value::Static;
 
@@ -196,6 +201,24 @@ impl<'c> Reader<'c> {
         row.map_or(Ok(Cell::new(Static::Nil)), |row| self.read(ctx, row))
     }
 
+    /// The dictionary ids of all rows, if they alone decide the value, and whether the field is read at the parent's row.
+    fn dictionary_ids(&self) -> Option<(&[u32], bool)> {
+        match self {
+            Reader::Columns { groups, .. } => match groups.as_slice() {
+                [group] if let [column] = group.columns.as_slice() => {
+                    let view = column.view();
+                    match (view.rows, view.values) {
+                        (Rows::All, Values::Dict { ids, .. }) => Some((ids, false)),
+                        _ => None,
+                    }
+                }
+                _ => None,
+            },
+            Reader::OfParent(own) => own.dictionary_ids().map(|(ids, _)| (ids, true)),
+            _ => None,
+        }
+    }
+
     pub(crate) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<Cell> {
         match self {
             Reader::Columns { groups, missing } => {
@@ -240,6 +263,9 @@ fn computed(ctx: &Context<'_>, which: Computed, row: u32) -> Result<Static> {
         }
         Computed::RootName => root_text(ctx, ordinal, &ColumnRef::Name)?,
         Computed::RootService => root_text(ctx, ordinal, &service_column())?,
+        Computed::InTree(TreeValue::ChildCount) if let Some(parents) = ctx.stored_parents()? => {
+            Static::Int(parents.child_counts()[row as usize].into())
+        }
         Computed::InTree(value) => {
             let (tree, run, position) = locate(ctx, row)?;
             let at = position as usize;
@@ -292,5 +318,28 @@ impl<'p, 'c> Runner<'p, 'c> {
 
     pub(crate) fn is_true(&self, ctx: &Context<'c>, row: u32) -> Result<bool> {
         Ok(is_true(&self.run(ctx, row)?))
+    }
+
+    /// The rows of `within` for which the program is true. If it relates two columns with dictionaries, such as the services of a
+    /// span and of its parent, it runs once for each pair of ids.
+    pub(super) fn true_rows(&self, ctx: &Context<'c>, within: &RowSet) -> Result<RowSet> {
+        let columns = match self.readers.as_slice() {
+            [one, other] => one.dictionary_ids().zip(other.dictionary_ids()),
+            _ => None,
+        };
+        let Some((one, other)) = columns else {
+            return per_row(ctx, within, |row| self.is_true(ctx, row));
+        };
+        let id = |(ids, is_of_parent): (&[u32], bool), row: u32| -> Result<Option<u32>> {
+            let row = if is_of_parent { ctx.parent_row(row)? } else { Some(row) };
+            Ok(row.map(|row| ids[row as usize]))
+        };
+        let mut known = HashMap::new();
+        per_row(ctx, within, |row| {
+            Ok(match known.entry((id(one, row)?, id(other, row)?)) {
+                Entry::Occupied(verdict) => *verdict.get(),
+                Entry::Vacant(place) => *place.insert(self.is_true(ctx, row)?),
+            })
+        })
     }
 }

@@ -35,6 +35,7 @@ mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]
 mod naive;
 mod owners;
+mod parents;
 mod parts_and_links;
 mod queries;
 #[path = "../../../query/tests/suite/random.rs"]
