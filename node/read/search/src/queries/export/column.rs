@@ -3,6 +3,7 @@
 //! The library's writer takes each text as a shared buffer and hashes it, and a span has about sixty. Here a text is a range of one
 //! buffer, in which each entry of a stored dictionary lies once, so most texts are recognized by their ranges alone.
 
+use std::iter::repeat_n;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -29,6 +30,8 @@ pub(super) struct ColumnEncoder<'a> {
     text: &'a [u8],
     compressor: &'a mut Compressor<'static>,
     dictionary: Dictionary<'a>,
+    /// The dictionary ids of each [shared list](Self::shared_list).
+    shared_lists: HashMap<usize, Vec<u32>>,
     page: OpenPage,
     pages: Vec<CompressedPage>,
     rows: u64,
@@ -92,6 +95,7 @@ impl<'a> ColumnEncoder<'a> {
             text,
             compressor,
             dictionary: Dictionary::default(),
+            shared_lists: HashMap::new(),
             page: OpenPage {
                 has_ids: has_dictionary,
                 ..OpenPage::default()
@@ -113,6 +117,26 @@ impl<'a> ColumnEncoder<'a> {
             false => push_plain(&mut self.page.plain, text.of(self.text)),
         }
         self.levels(self.column.max_def_level() as u32, repetition);
+    }
+
+    /// Adds a row whose texts are those of every row with the same `number`. Their ids are looked up only once.
+    pub(super) fn shared_list(&mut self, number: usize, texts: impl ExactSizeIterator<Item = Text>) {
+        let length = texts.len();
+        if length == 0 {
+            return self.levels(0, 0);
+        }
+        let page = &mut self.page;
+        if page.has_ids {
+            let ids = self.shared_lists.entry(number);
+            let ids = ids.or_insert_with(|| texts.map(|text| self.dictionary.id(text, self.text)).collect());
+            page.ids.extend_from_slice(ids);
+        } else {
+            texts.for_each(|text| push_plain(&mut page.plain, text.of(self.text)));
+        }
+        page.definitions
+            .extend(repeat_n(self.column.max_def_level() as u32, length));
+        page.repetitions.push(0);
+        page.repetitions.extend(repeat_n(1, length - 1));
     }
 
     pub(super) fn int(&mut self, value: i64, repetition: u32) {

@@ -93,12 +93,8 @@ const COLUMNS: [fn(&FlatSpan, &mut Leaf<'_>); 25] = [
     |span, leaf| leaf.text(span.status_message, 0),
     |span, leaf| leaf.text(span.scope_name, 0),
     |span, leaf| leaf.text(span.scope_version, 0),
-    |span, leaf| leaf.each(leaf.resource(span), |leaf, (key, _), repeats| leaf.text(*key, repeats)),
-    |span, leaf| {
-        leaf.each(leaf.resource(span), |leaf, (_, value), repeats| {
-            leaf.text(*value, repeats)
-        })
-    },
+    |span, leaf| leaf.resource(span, |(key, _)| key),
+    |span, leaf| leaf.resource(span, |(_, value)| value),
     |span, leaf| leaf.each(&span.attributes, |leaf, (key, _), repeats| leaf.text(*key, repeats)),
     |span, leaf| leaf.each(&span.attributes, |leaf, (_, value), repeats| leaf.text(*value, repeats)),
     |span, leaf| {
@@ -121,9 +117,11 @@ struct Leaf<'a> {
     resources: &'a [Attributes],
 }
 
-impl<'a> Leaf<'a> {
-    fn resource(&self, span: &FlatSpan) -> &'a Attributes {
-        &self.resources[span.resource]
+impl Leaf<'_> {
+    /// Adds the keys or the values of a span's resource.
+    fn resource(&mut self, span: &FlatSpan, side: fn((Text, Text)) -> Text) {
+        let texts = self.resources[span.resource].iter().copied().map(side);
+        self.column.shared_list(span.resource, texts);
     }
 
     fn text(&mut self, text: Text, repetition: u32) {
