@@ -20,7 +20,6 @@ pub(crate) mod reader;
 mod rule_host;
 pub(crate) mod scan_peers;
 mod scan_service;
-pub(crate) mod scanner_messages;
 mod scanners;
 mod snapshots;
 mod survey;

@@ -10,4 +10,5 @@ pub mod remote_plan;
 pub mod remote_scan;
 pub mod remote_worker;
 pub mod scan_request;
+pub mod scanner_messages;
 pub mod scanner_pool;

@@ -21,6 +21,9 @@ use crate::corrections::Corrections;
 use crate::distributed::live_scan::LiveScanResponse;
 use crate::distributed::remote_scan::RemoteScanResponse;
 use crate::distributed::scan_request::ScanRequest;
+use crate::distributed::scanner_messages::{ScannerRequest, Welcome};
+use crate::queries::export;
+use crate::queries::export::file::SpanFile;
 use crate::queries::select::Selection;
 use crate::trace::WholeTrace;
 
@@ -114,6 +117,28 @@ fn any_result(found: &Bytes) {
 pub fn remote_scan(bytes: &[u8]) {
     partial_result::<ScanRequest>(bytes.get(1..).unwrap_or_default());
     partial_result(bytes).inspect(|response: &RemoteScanResponse| any_result(&response.found));
+}
+
+/// Decoded messages between a node and a scanner must round-trip, and so must the scan and the catalog in a request. The row groups
+/// of an export are appended to its file, or refused.
+pub fn scanner_message(bytes: &[u8]) {
+    partial_result::<Welcome>(bytes);
+    if let Some(ScannerRequest::Scan(scan)) = partial_result(bytes) {
+        catalog(&scan.blocks);
+        if let Ok(request) = ScanRequest::decode(&scan.scan) {
+            ScanRequest::decode(&request.encode()).expect("re-encoded bytes are valid");
+        }
+    }
+    let Some(response) = partial_result::<RemoteScanResponse>(bytes) else {
+        return;
+    };
+    any_result(&response.found);
+    if let Ok(part) = decode::<export::Part>(&response.found) {
+        let mut file = SpanFile::new().expect("the schema is valid");
+        if part.groups.into_iter().all(|group| file.append(group).is_ok()) {
+            _ = file.finish();
+        }
+    }
 }
 
 /// A decoded log entry must round-trip, and the head must hold the spans that it reports as applied.

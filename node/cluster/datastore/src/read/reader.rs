@@ -36,8 +36,7 @@ use super::links;
 use super::live_tails::LiveTails;
 use super::query_snapshot::{QuerySnapshot, Steps};
 use super::scan_peers::{self, PeerBackoff, ScanPeers};
-use super::scanner_messages::TenantShare;
-use super::tenant_memory::TenantMemory;
+use super::tenant_memory::{TenantMemory, share_of};
 use super::usage::Usage;
 use crate::membership::ring::RingClient;
 use crate::storage::Storage;
@@ -151,10 +150,7 @@ impl Reader {
         limits: Limits,
     ) -> (QueryContext, CancelOnDrop) {
         let mut shared = vec![Arc::clone(&self.memory)];
-        let of_tenant = |tenant| {
-            self.tenant_memory
-                .of(tenant, TenantShare::of(tenant, &self.node_context))
-        };
+        let of_tenant = |tenant| self.tenant_memory.of(tenant, share_of(tenant, &self.node_context));
         shared.extend(tenants.iter().map(of_tenant));
         let context = self.context_within(Budget::sharing(limits, shared), THREADS_MAX);
         let cancel = CancelOnDrop(context.budget.clone());

@@ -18,13 +18,14 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use query::codec::{decode, encode};
 use search::distributed::scan_request::FORMAT;
+use search::distributed::scanner_messages::{Greeting, Scan, ScannerRequest, Welcome};
 use search::distributed::scanner_pool::{Order, Scanner, ScannerPool, Transport};
 use telemetry::error_chain;
 use telemetry::metrics::encode_values;
 use tokio_util::sync::CancellationToken;
 
 use super::reader::Reader;
-use super::scanner_messages::{Greeting, Scan, ScannerRequest, TenantShare, Welcome};
+use super::tenant_memory::share_of;
 
 const GREETING_INTERVAL: Duration = Duration::from_secs(1);
 /// A scanner answers a greeting on its async threads, however many scans it runs.
@@ -114,7 +115,7 @@ fn transport(link: ScannerLink, context: NodeContext, gone: CancellationToken) -
         let classification = serde_json::to_vec(context.limits.load().classification(tenant.as_str()));
         let request = encode(&ScannerRequest::Scan(Scan {
             classification: classification.expect("settings have only strings as keys").into(),
-            memory: TenantShare::of(&tenant, &context),
+            memory: share_of(&tenant, &context),
             tenant,
             blocks,
             scan,

@@ -7,9 +7,8 @@ use context::NodeContext;
 use model::TenantId;
 use parking_lot::Mutex;
 use query::budget::SharedMemory;
+use search::distributed::scanner_messages::TenantShare;
 use settings::ByteSize;
-
-use super::scanner_messages::TenantShare;
 
 /// Unused memory pools of tenants are dropped when there are this many.
 const POOLS_MAX: usize = 1_000;
@@ -20,12 +19,10 @@ pub(crate) struct TenantMemory {
     pools: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
 }
 
-impl TenantShare {
-    pub(super) fn of(tenant: &TenantId, context: &NodeContext) -> Self {
-        Self {
-            bytes_max: context.limits.load().of(tenant.as_str()).queries_memory_max.bytes(),
-            has_other_tenants: context.settings.tenancy.multitenancy_enabled,
-        }
+pub(super) fn share_of(tenant: &TenantId, context: &NodeContext) -> TenantShare {
+    TenantShare {
+        bytes_max: context.limits.load().of(tenant.as_str()).queries_memory_max.bytes(),
+        has_other_tenants: context.settings.tenancy.multitenancy_enabled,
     }
 }
 

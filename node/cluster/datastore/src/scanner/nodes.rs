@@ -16,12 +16,12 @@ use peer::scanners::NodeConnection;
 use peer::tls::PeerTls;
 use query::codec::{decode, encode};
 use search::distributed::scan_request::FORMAT;
+use search::distributed::scanner_messages::{Greeting, ScannerRequest, Welcome};
 use settings::NodeSettings;
 use telemetry::error_chain;
 use tokio::sync::watch;
 
 use super::scans::Scans;
-use crate::read::scanner_messages::{Greeting, ScannerRequest, Welcome};
 
 const REDIAL_PAUSE: Duration = Duration::from_secs(1);
 

@@ -23,6 +23,7 @@ use search::caches::Caches;
 use search::context::QueryContext;
 use search::distributed::remote_plan::Hidden;
 use search::distributed::scan_request::ScanRequest;
+use search::distributed::scanner_messages::Scan;
 use search::execute::fair_scheduler::FairScheduler;
 use settings::NodeSettings;
 use settings::memory::Budgets;
@@ -36,7 +37,6 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::read::reader::{CancelOnDrop, THREADS_MAX};
-use crate::read::scanner_messages::Scan;
 use crate::read::tenant_memory::TenantMemory;
 use crate::storage::stored_blocks::caches_within;
 

@@ -122,8 +122,8 @@ pub async fn write<F: Future<Output = bool>>(
 }
 
 /// A scanner's part of an export.
-struct Part {
-    groups: Vec<EncodedRowGroup>,
+pub(crate) struct Part {
+    pub(crate) groups: Vec<EncodedRowGroup>,
     /// Traces of the block that are to be written in slices.
     deferred: Vec<TraceId>,
     long: Vec<(TraceId, u64)>,

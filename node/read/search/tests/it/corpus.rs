@@ -6,7 +6,11 @@ use std::sync::Arc;
 use catalog::{Command, DeleteReason};
 use model::{LogIndex, TenantId};
 use query::budget::Budget;
-use search::distributed::scan_request::ScanRequest;
+use query::codec::encode;
+use search::distributed::remote_plan::RemotePlan;
+use search::distributed::remote_worker;
+use search::distributed::scan_request::{FORMAT, ScanRequest};
+use search::distributed::scanner_messages::{Greeting, Scan, ScannerRequest, TenantShare, Welcome};
 use search::fuzzing;
 use shard::cataloging::catalog_checkpoint::build_checkpoint;
 use shard::cataloging::catalog_client::CatalogClient;
@@ -179,13 +183,54 @@ fn remote_scan() {
             let (query, source) = remote_scan.clone();
             seeds.push(ScanRequest::RowGroups(query, source).encode().to_vec());
             let context = fixture.context(Budget::default());
-            let response = runtime.block_on(search::distributed::remote_worker::run(
+            let response = runtime.block_on(remote_worker::run(
                 remote_scan,
                 Arc::clone(&view),
                 Arc::default(),
                 &context,
             ));
-            seeds.push(query::codec::encode(&response.unwrap()));
+            seeds.push(encode(&response.unwrap()));
+        }
+        seeds
+    });
+}
+
+#[test]
+fn scanner_message() {
+    replay("scanner_message", fuzzing::scanner_message, ROUNDS, || {
+        let fixture = two_blocks();
+        let view = fixture.catalog.view();
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let greeting = Greeting {
+            format: FORMAT.into(),
+            cluster: "shop".to_owned(),
+            prefix: "traces".to_owned(),
+            members: vec!["shop-0:7946".to_owned(), "shop-1:7946".to_owned()],
+        };
+        let welcome = Welcome {
+            name: "scanner-0".to_owned(),
+            cores: 4,
+        };
+        let mut seeds = vec![encode(&ScannerRequest::Greeting(greeting)), encode(&welcome)];
+        let mut scans = crate::remote_scans::of_each_kind(&fixture).to_vec();
+        let mut export = scans[0].clone();
+        export.0.plan = RemotePlan::Export(None, query::source::TimeRange::ALWAYS);
+        scans.push(export);
+        for (query, source) in scans {
+            let scan = Scan {
+                tenant: query.tenant.clone(),
+                blocks: view.encode_for_scan(source.groups.iter().map(|(id, _)| *id)).into(),
+                scan: ScanRequest::RowGroups(query.clone(), source.clone()).encode(),
+                classification: "{}".into(),
+                memory: TenantShare {
+                    bytes_max: 1 << 30,
+                    has_other_tenants: true,
+                },
+            };
+            let context = fixture.context(Budget::default());
+            let scanning = remote_worker::run((query, source), Arc::clone(&view), Arc::default(), &context);
+            seeds.push(encode(&ScannerRequest::Scan(scan)));
+            seeds.push(encode(&runtime.block_on(scanning).unwrap()));
         }
         seeds
     });

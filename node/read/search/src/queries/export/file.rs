@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parquet::basic::Type;
 use parquet::column::writer::ColumnCloseResult;
 use parquet::data_type::ByteArray;
-use parquet::file::metadata::{KeyValue, ParquetMetaDataReader};
+use parquet::file::metadata::{ColumnChunkMetaData, KeyValue, ParquetMetaDataReader};
 use parquet::file::statistics::Statistics;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
@@ -223,8 +223,8 @@ impl Contents {
     }
 
     fn add(&mut self, other: &Self) {
-        self.rows += other.rows;
-        self.spans += other.spans;
+        self.rows = self.rows.saturating_add(other.rows);
+        self.spans = self.spans.saturating_add(other.spans);
         self.latest = self.latest.max(other.latest);
         self.digest = self.digest.wrapping_add(other.digest);
     }
@@ -282,6 +282,17 @@ impl Codec for EncodedRowGroup {
         let [group] = footer.row_groups() else {
             return Err(Malformed);
         };
+        // The library trusts these numbers, and panics on some.
+        let is_count = |number: i64| u32::try_from(number).is_ok();
+        let is_valid = |column: &ColumnChunkMetaData| {
+            let data = column.data_page_offset();
+            let start = column.dictionary_page_offset().unwrap_or(data);
+            let numbers = [start, data, column.compressed_size(), column.uncompressed_size()];
+            numbers.into_iter().all(is_count) && start <= data && start + column.compressed_size() <= file.len() as i64
+        };
+        if !is_count(group.num_rows()) || !group.columns().iter().all(is_valid) {
+            return Err(Malformed);
+        }
         let columns = group.columns().iter().map(|column| {
             let closed = ColumnCloseResult {
                 bytes_written: column.compressed_size().cast_unsigned(),

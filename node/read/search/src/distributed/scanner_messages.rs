@@ -6,45 +6,49 @@ use bytes::Bytes;
 use model::TenantId;
 use query::{impl_codec, impl_enum_codec};
 
-pub(crate) enum ScannerRequest {
+#[derive(Debug)]
+pub enum ScannerRequest {
     /// Answered with a [`Welcome`].
     Greeting(Greeting),
-    /// Answered with a [`search::distributed::remote_scan::RemoteScanResponse`].
+    /// Answered with a [`crate::distributed::remote_scan::RemoteScanResponse`].
     Scan(Scan),
 }
 
 /// Sent every second. It is also the keep-alive by which a node finds a frozen scanner.
-pub(crate) struct Greeting {
-    /// The node's [`search::distributed::scan_request::FORMAT`].
-    pub(crate) format: Bytes,
+#[derive(Debug)]
+pub struct Greeting {
+    /// The node's [`crate::distributed::scan_request::FORMAT`].
+    pub format: Bytes,
     /// The node's `node.cluster` and `storage.prefix`.
-    pub(crate) cluster: String,
-    pub(crate) prefix: String,
+    pub cluster: String,
+    pub prefix: String,
     /// The peer addresses of all members.
-    pub(crate) members: Vec<String>,
+    pub members: Vec<String>,
 }
 
-pub(crate) struct Welcome {
-    pub(crate) name: String,
-    pub(crate) cores: usize,
+#[derive(Debug)]
+pub struct Welcome {
+    pub name: String,
+    pub cores: usize,
 }
 
-/// A [`search::distributed::scanner_pool::Order`], with the settings of its tenant that a node would read from its own file.
-pub(crate) struct Scan {
-    pub(crate) tenant: TenantId,
-    pub(crate) blocks: Bytes,
-    pub(crate) scan: Bytes,
+/// A [`crate::distributed::scanner_pool::Order`], with the settings of its tenant that a node would read from its own file.
+#[derive(Debug)]
+pub struct Scan {
+    pub tenant: TenantId,
+    pub blocks: Bytes,
+    pub scan: Bytes,
     /// The setting `classification`, as JSON.
-    pub(crate) classification: Bytes,
-    pub(crate) memory: TenantShare,
+    pub classification: Bytes,
+    pub memory: TenantShare,
 }
 
 /// How much of a process's query memory one tenant may hold.
-#[derive(Clone, Copy)]
-pub(crate) struct TenantShare {
+#[derive(Debug, Clone, Copy)]
+pub struct TenantShare {
     /// The setting `queries_memory_max`.
-    pub(crate) bytes_max: u64,
-    pub(crate) has_other_tenants: bool,
+    pub bytes_max: u64,
+    pub has_other_tenants: bool,
 }
 
 impl_codec! {
