@@ -9,7 +9,7 @@ spec:
   storage:
     type: S3
     s3: {bucket: traces, region: eu-west-1}
-    credentials: {mode: NodeIdentity}
+    credentials: {mode: PodIdentity} # EKS: associate a role with the ServiceAccount main
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler

@@ -1,4 +1,5 @@
-# Azure Blob Storage with a managed identity of the machines the nodes run on.
+# Azure Blob Storage with a managed identity of the machines the nodes run on. On AKS, prefer
+# azure-workload-identity.yaml, which gives the identity to these pods alone.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

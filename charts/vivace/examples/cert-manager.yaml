@@ -7,5 +7,5 @@ spec:
   storage:
     type: S3
     s3: {bucket: traces, region: eu-west-1}
-    credentials: {mode: NodeIdentity}
+    credentials: {mode: PodIdentity} # EKS: associate a role with the ServiceAccount main
   tls: {mode: CertManager, issuerRef: {name: internal, kind: ClusterIssuer}}

@@ -7,7 +7,7 @@ spec:
   storage:
     type: S3
     s3: {bucket: traces, region: eu-west-1}
-    credentials: {mode: NodeIdentity}
+    credentials: {mode: PodIdentity} # EKS: associate a role with the ServiceAccount main
   auth:
     mode: Header
     access: {mode: Required}

@@ -10,5 +10,5 @@ spec:
   storage:
     type: S3
     s3: {bucket: traces, region: eu-west-1}
-    credentials: {mode: NodeIdentity}
+    credentials: {mode: PodIdentity} # EKS: associate a role with the ServiceAccount main
   upgrade: {maintenanceWindow: {cron: "0 2 * * 6", duration: 4h, timeZone: Europe/Dublin}}

@@ -23,7 +23,10 @@ const NO_CHECKSUM: &str = "the bucket demands a checksum, as with Object Lock";
 const LIST_DENIED: &str = "the credentials are not allowed to list, which the store requires for reads of \
      missing objects: grant s3:ListBucket on the bucket itself, without a condition";
 const WRONG_CREDENTIALS: &str = "the credentials are missing, wrong or expired: correct them";
-const NO_CREDENTIALS: &str = "there are no credentials: name key files, or give this machine a role";
+const NO_CREDENTIALS: &str = "there are no credentials: name key files, or use a workload identity such as EKS Pod Identity. A \
+     machine's role reaches a pod only if the hop limit of the machine's metadata service is 2, and EKS sets it to 1";
+const SCOPE_DENIED: &str = "the credentials are not allowed to by the machine's access scopes, which no role overrides: use \
+     Workload Identity, or give the machine the scope cloud-platform";
 const ROLE_REFUSED: &str = "the credentials are missing, because STS refuses the role: check its ARN, and that its trust policy \
                             names this pod's namespace and ServiceAccount";
 const WRONG_CLOCK: &str = "the clock of this machine is wrong";
@@ -104,6 +107,7 @@ pub(super) fn problem(text: &str) -> StorageProblem {
         LIST_DENIED,
         WRONG_CREDENTIALS,
         NO_CREDENTIALS,
+        SCOPE_DENIED,
         ROLE_REFUSED,
         WRONG_CLOCK,
     ]) {
@@ -139,6 +143,10 @@ fn of(error: &(dyn Error + 'static)) -> &'static str {
         // STS has the same code as a bucket, but names its action.
         if code(&body) == "AccessDenied" && body.contains("sts:AssumeRole") {
             return ROLE_REFUSED;
+        }
+        // Google's default scope for storage is read-only, and its refusal has the code of a missing role.
+        if status == 403 && body.contains("Provided scope(s) are not authorized") {
+            return SCOPE_DENIED;
         }
         return of_code(code(&body)).unwrap_or_else(|| of_status(status, &body));
     }

@@ -208,3 +208,11 @@ async fn a_refusal_by_sts_is_about_the_role() {
     assert!(message.contains(ROLE_REFUSED), "{message}");
     assert_eq!(problem(&message), StorageProblem::AccessDenied);
 }
+
+#[tokio::test]
+async fn a_read_only_scope_is_not_mistaken_for_a_missing_role() {
+    let body = "<Code>AccessDenied</Code><Message>Access denied.</Message><Details>Provided scope(s) are not authorized</Details>";
+    let message = write_error(&mock_store("403 Forbidden", body).await, "key").await;
+    assert!(message.contains(SCOPE_DENIED), "{message}");
+    assert_eq!(problem(&message), StorageProblem::AccessDenied);
+}
