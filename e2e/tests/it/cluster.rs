@@ -15,6 +15,7 @@ mod namespaces;
 mod oracle;
 mod reader;
 mod recover;
+mod stop;
 pub(crate) mod upgrade;
 
 use std::time::Duration;

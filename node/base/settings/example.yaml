@@ -291,6 +291,7 @@ wal:
 flush:
   tail_bytes: 16MiB # compressed log of one shard
   tail_age: 2m
+  stop_timeout: 15s # for the last flush, if no majority would remain
 
 compaction:
   enabled: true

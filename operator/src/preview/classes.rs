@@ -303,6 +303,7 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("config.wal", "quota_bytes", On(Lowered, Note, "the log fills sooner while the bucket is down")),
     ("config.wal", "scrub_interval", On(Becomes("0s"), ProtectionEnds, "the nodes no longer look for damage in their logs")),
     ("config.flush", "tail_bytes", Harmless),
+    ("config.flush", "stop_timeout", On(Lowered, ProtectionEnds, "stopping nodes may leave spans on their volumes alone")),
     ("config.flush", "tail_age", On(Raised, ProtectionEnds, "spans stay on the volumes alone for longer")),
     ("config.compaction", "block_bytes_max input_blocks_max interval job_memory jobs_max row_group_spans window", Harmless),
     ("config.compaction", "enabled", On(Leaves("true"), Unjudged, "blocks are no longer merged, so queries may fail as they pile up")),

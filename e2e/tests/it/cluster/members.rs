@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use vivace_e2e::ledger::Verdict;
 use vivace_e2e::process::{Node, Process, Scratch, free_addr};
@@ -204,6 +205,11 @@ impl Cluster {
     pub(super) async fn stop(&mut self, number: usize) {
         let node = self.members[number].running.take().unwrap();
         node.stop().await.unwrap();
+    }
+
+    /// Sends SIGTERM, and does not wait for the exit.
+    pub(super) fn terminate(&self, number: usize) {
+        self.node(number).process.signal(Signal::TERM).unwrap();
     }
 
     pub(super) fn running(&self) -> impl Iterator<Item = (usize, &Node)> {

@@ -89,7 +89,7 @@ async fn live_spans(cluster: &Cluster) -> f64 {
 
 impl Cluster {
     /// Runs a `vivace` subcommand with a node's settings, and asserts that it succeeds.
-    fn vivace(&self, number: usize, args: &[&str]) -> String {
+    pub(super) fn vivace(&self, number: usize, args: &[&str]) -> String {
         let config = self.data_dir(number).with_file_name("vivace.yaml");
         let mut command = Command::new(self.bin());
         command.args(args).arg("--config").arg(config);

@@ -55,8 +55,7 @@ use telemetry::logging::RepeatGuard;
 
 /// How often gauges are updated and suppressed log lines are summarized.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
-/// The time that a shutdown may take beyond `listen.shutdown_grace`. With the default grace that makes 20 s, well within
-/// the 30 s after which Kubernetes kills a pod by default.
+/// The time that a shutdown may take beyond `listen.shutdown_grace` and `flush.stop_timeout`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A node with its sockets bound.
@@ -250,23 +249,26 @@ impl App {
         stop.cancelled().await;
         readiness.enter(Phase::Stopping);
         let last_scrape = LastScrape::begin(&context, last_http, limits.with_reserve(), last_api);
-        shut_down(grace, &tasks, async { close().await }, last_scrape).await;
+        let flush_timeout = context.stop_timeout.load().duration();
+        shut_down(grace, flush_timeout, &tasks, async { close().await }, last_scrape).await;
         Ok(())
     }
 }
 
-/// Drains the requests in flight for at most `grace`, closes the backend and serves the last scrape, all by one deadline.
+/// Drains the requests in flight for at most `grace`, closes the backend, which may flush for `flush_timeout`, and
+/// serves the last scrape, all by one deadline.
 ///
 /// A backend that is cut off loses what a crash loses: nothing acknowledged, because that was synced before the
 /// acknowledgement.
 async fn shut_down(
     grace: Duration,
+    flush_timeout: Duration,
     requests: &TaskTracker,
     close: impl Future<Output = ()>,
     last_scrape: Option<LastScrape>,
 ) {
     let began = Instant::now();
-    let deadline = began + grace + CLOSE_TIMEOUT;
+    let deadline = began + grace + flush_timeout + CLOSE_TIMEOUT;
     tracing::info!("stopping: waiting for requests in flight");
     if tokio::time::timeout(grace, requests.wait()).await.is_err() {
         tracing::warn!(
@@ -349,7 +351,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn neither_a_request_nor_the_backend_holds_a_shutdown_beyond_its_deadline() {
-        let grace = settings::NodeSettings::default().listen.shutdown_grace.duration();
+        let settings = settings::NodeSettings::default();
+        let grace = settings.listen.shutdown_grace.duration();
         let requests = TaskTracker::new();
         requests.spawn(pending::<()>());
         requests.close();
@@ -358,8 +361,9 @@ mod tests {
             has_begun_to_close = true;
             pending::<()>().await;
         };
-        // In simulated time; Kubernetes kills a pod after 30 s.
-        let stopped = tokio::time::timeout(Duration::from_secs(21), shut_down(grace, &requests, close, None)).await;
+        let stopping = shut_down(grace, settings.flush.stop_timeout.duration(), &requests, close, None);
+        // The time is simulated.
+        let stopped = tokio::time::timeout(Duration::from_secs(36), stopping).await;
         assert_eq!((stopped, has_begun_to_close), (Ok(()), true));
     }
 }

@@ -15,7 +15,18 @@ section! {
         tail_bytes: ByteSize = ByteSize::mib(16),
         /// Age of the oldest span that is not in a block yet.
         tail_age: Period = Period::minutes(2),
+        /// How long a stopping node waits for a last flush, if the remaining nodes could not flush without it. With 0s it never
+        /// waits. A change needs no restart.
+        #[serde(skip_serializing_if = "is_default_stop_timeout")]
+        stop_timeout: Period = STOP_TIMEOUT,
     }
+}
+
+/// Half of the 30 s after which Kubernetes kills a pod by default.
+const STOP_TIMEOUT: Period = Period::secs(15);
+
+fn is_default_stop_timeout(timeout: &Period) -> bool {
+    *timeout == STOP_TIMEOUT
 }
 
 section! {
@@ -72,6 +83,7 @@ impl FlushSettings {
     pub(crate) fn check(&self, problems: &mut Problems, wal_quota: ByteSize) {
         problems.at_least("tail_bytes", self.tail_bytes, ByteSize::kib(64));
         problems.between("tail_age", self.tail_age, Period::secs(1), Period::hours(1));
+        problems.at_most("stop_timeout", self.stop_timeout, Period::hours(1));
         if self.tail_bytes.0 > wal_quota.0 / 2 {
             problems.add(
                 "tail_bytes",

@@ -66,7 +66,7 @@ section! {
         /// How long a body may be slower than `body_rate_min`.
         body_rate_grace: Period = Period::secs(10),
         /// Time for requests in flight to end after SIGTERM before the node stops without them. The whole shutdown takes
-        /// at most 10s more.
+        /// at most `flush.stop_timeout` and 10s more.
         shutdown_grace: Period = Period::secs(10),
     }
 }

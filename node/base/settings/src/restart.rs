@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::links::LinkSettings;
-use crate::{LimitSettings, NodeSettings, ScannerSettings, SpanMetricsSettings};
+use crate::{FlushSettings, LimitSettings, NodeSettings, ScannerSettings, SpanMetricsSettings};
 
 impl NodeSettings {
     /// These settings without those that a running node reloads, and those that only fill an empty data directory.
@@ -17,6 +17,7 @@ impl NodeSettings {
             ..self.clone()
         };
         settings.incidents.tenants.clear();
+        settings.flush.stop_timeout = FlushSettings::default().stop_timeout;
         settings.cluster.join.clear();
         settings.cluster.rebuild = false;
         settings.cluster.rebuild_without_root = false;

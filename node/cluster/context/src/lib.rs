@@ -24,7 +24,7 @@ use model::Clock;
 use settings::incidents::IncidentSettings;
 use settings::links::LinkSettings;
 use settings::memory::Budgets;
-use settings::{LimitSettings, NodeSettings, ScannerSettings, SpanMetricsSettings};
+use settings::{FlushSettings, LimitSettings, NodeSettings, Period, ScannerSettings, SpanMetricsSettings};
 
 use crate::cluster_clock::ClusterClock;
 use crate::policies::LimitSources;
@@ -50,6 +50,8 @@ pub struct NodeContext {
     pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
     pub links: Arc<ArcSwap<LinkSettings>>,
     pub scanners: Arc<ArcSwap<ScannerSettings>>,
+    /// The setting `flush.stop_timeout`.
+    pub stop_timeout: Arc<ArcSwap<Period>>,
     /// Only its `tenants` are reloaded.
     pub incidents: Arc<ArcSwap<IncidentSettings>>,
     /// The written and the stored part of `limits`.
@@ -123,6 +125,7 @@ impl NodeContext {
             span_metrics,
             links: Arc::new(ArcSwap::from_pointee(settings.links.clone())),
             scanners: Arc::new(ArcSwap::from_pointee(settings.scanners.clone())),
+            stop_timeout: Arc::new(ArcSwap::from_pointee(settings.flush.stop_timeout)),
             incidents: Arc::new(ArcSwap::from_pointee(settings.incidents.clone())),
             limit_sources: Arc::new(LimitSources::new(settings.limits.clone())),
             settings_file: Arc::default(),
@@ -155,6 +158,10 @@ impl NodeContext {
             links: LinkSettings::clone(&self.links.load()),
             scanners: ScannerSettings::clone(&self.scanners.load()),
             incidents: IncidentSettings::clone(&self.incidents.load()),
+            flush: FlushSettings {
+                stop_timeout: **self.stop_timeout.load(),
+                ..self.settings.flush.clone()
+            },
             ..NodeSettings::clone(&self.settings)
         }
     }

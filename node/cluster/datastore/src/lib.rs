@@ -23,6 +23,7 @@
 //! | admin port, one per connection | sockets | open | stop token |
 //! | detection of lasting refusals | their notices | open | stop token |
 //! | departure of tenants ([`write::tenants`]) | their notice | open, with multitenancy | stop token |
+//! | ending the pauses of writes that stopping nodes have asked for ([`orderly_stop`]) | nothing | open, with peers | stop token |
 //! | peer listener, one per connection | sockets | open, with peers | close |
 //! | greetings to a scanner, in the task of its connection | its place in the pool | it connects | it stops answering; close |
 //! | eviction of idle mirrors and quorum probes of [`read::live_tails`] | nothing | open, with peers | stop token |
@@ -49,6 +50,7 @@ mod background;
 mod error;
 mod membership;
 mod memory_gauges;
+mod orderly_stop;
 pub mod platform;
 mod read;
 mod retention_rules;
@@ -78,6 +80,7 @@ pub(crate) use background::Background;
 use context::NodeContext;
 use membership::Membership;
 use membership::members::NodeInfo;
+use orderly_stop::OrderlyStop;
 use platform::Platform;
 use process::memory;
 use read::ReadPath;
@@ -103,6 +106,7 @@ pub struct Node {
     admin: Arc<Admin>,
     admin_address: Option<SocketAddr>,
     remote_write: Arc<RemoteWrite>,
+    orderly_stop: Arc<OrderlyStop>,
     background: Background,
 }
 
@@ -169,8 +173,11 @@ impl Node {
         let remote_write = RemoteWrite::new(context.clone(), Arc::new(move || counters.collect()), name);
         background.spawn(|stop| Arc::clone(&remote_write).run(stop));
         let admin = Admin::new(&context, &membership, &storage, &read, &remote_write);
+        let orderly_stop = OrderlyStop::new(&context, &membership, &storage);
         if let Some(peers) = &membership.peers {
             peers.service.serve_admin(&admin);
+            peers.service.serve_stops(&orderly_stop);
+            background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&orderly_stop).resume_writes()));
         }
         let admin_address = admin.start(&background).await?;
         write::tenants::follow(&context, &membership.ring, &storage.shards, &background);
@@ -183,6 +190,7 @@ impl Node {
             admin,
             admin_address,
             remote_write,
+            orderly_stop,
             background,
         })
     }
@@ -321,6 +329,7 @@ impl Node {
             read: ReadPath { reader, .. },
             admin,
             remote_write,
+            orderly_stop,
             background,
             ..
         } = self;
@@ -330,6 +339,7 @@ impl Node {
         writer.importer.querier.get_or_init(|| querier as _);
         let close = move || -> BoxFuture<'static, ()> {
             Box::pin(async move {
+                orderly_stop.flush().await;
                 background.close().await;
                 if peers.is_some() {
                     groups.resign(RESIGN_TIMEOUT).await;

@@ -37,7 +37,7 @@ impl Platform {
     pub fn machine() -> Self {
         Self {
             vfs: Arc::new(RealVfs),
-            network: Arc::new(Tcp),
+            network: Arc::new(Tcp::default()),
             wal_driver: None,
             apply_paused: None,
             scan_delay: None,

@@ -8,6 +8,7 @@ pub(crate) mod router;
 pub(crate) mod state_machine;
 pub(crate) mod tenants;
 pub(crate) mod trace_limits;
+pub(crate) mod write_pause;
 pub(crate) mod writer;
 
 use std::sync::Arc;

@@ -179,6 +179,7 @@ calls! {
     GetLag {} -> Vec<(NodeId, u32)> = Request::Behind, Response::Behind(lag) => lag;
     GetDiskUsage {} -> DiskUsage = Request::DiskUsage, Response::DiskUsage(usage) => usage;
     GetErasure {} -> Bytes = Request::Erasure, Response::Erasure(report) => report;
+    CoordinateStop { request: Bytes } -> Bytes = Request::Stop(request), Response::Stop(response) => response;
     GetReceived { tenants: Vec<TenantId> } -> Vec<(TenantId, Received)>
         = Request::Received(tenants), Response::Received(counts) => counts;
     GetStatus {} -> NodeStatus = Request::AdminStatus, Response::AdminStatus(json) => serde_json::from_slice(&json).ok()?;

@@ -57,6 +57,8 @@ pub enum PeerRequest {
     DiskUsage,
     /// To any member: its part of the progress of erasure.
     Erasure,
+    /// To any member: whether it is stopping, and a pause of writes for the last flush. JSON (`datastore::orderly_stop`).
+    Stop(Bytes),
     /// To the ring's leader: run this [`admin_protocol::Command`], as JSON.
     AdminCommand(Bytes),
     /// To any member: its admin status. The ring's leader has the status of the whole cluster.
@@ -103,6 +105,8 @@ pub enum PeerResponse {
     Job(Bytes),
     /// A member's part of the progress of erasure, as JSON.
     Erasure(Bytes),
+    /// Whether the callee is stopping, and the generations that it has flushed, as JSON.
+    Stop(Bytes),
     /// An [`admin_protocol::NodeStatus`], as JSON.
     AdminStatus(Bytes),
     /// The number of lagging shard replicas, by node.
@@ -172,6 +176,10 @@ impl PeerRequest {
                 out.put_slice(command);
             }
             Self::AdminStatus => out.put_u8(61),
+            Self::Stop(request) => {
+                out.put_u8(80);
+                out.put_slice(request);
+            }
             Self::Received(tenants) => {
                 out.put_u8(50);
                 out.put_u32_le(u32::try_from(tenants.len()).unwrap_or(u32::MAX));
@@ -258,6 +266,7 @@ impl PeerRequest {
             55 => Self::Erasure,
             60 => Self::AdminCommand(reader.rest()),
             61 => Self::AdminStatus,
+            80 => Self::Stop(reader.rest()),
             50 => Self::Received(
                 (0..reader.bytes.u32()?)
                     .map(|_| reader.tenant())
@@ -338,6 +347,10 @@ impl PeerResponse {
             Self::Erasure(report) => {
                 out.put_u8(55);
                 out.put_slice(report);
+            }
+            Self::Stop(response) => {
+                out.put_u8(80);
+                out.put_slice(response);
             }
             Self::AdminStatus(status) => {
                 out.put_u8(61);
@@ -449,6 +462,7 @@ impl PeerResponse {
             9 => Self::ScanResult(reader.rest()),
             55 => Self::Erasure(reader.rest()),
             61 => Self::AdminStatus(reader.rest()),
+            80 => Self::Stop(reader.rest()),
             50 => Self::Received(
                 (0..reader.bytes.u32()?)
                     .map(|_| reader.received())
@@ -633,6 +647,7 @@ mod tests {
             PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
             PeerRequest::ReadCopy(Bytes::from_static(b"ranges")),
             PeerRequest::LiveScan(Bytes::from_static(b"live_scan")),
+            PeerRequest::Stop(Bytes::from_static(b"{}")),
             PeerRequest::Copy {
                 group: GroupKey {
                     shard: ShardId(1),
@@ -712,6 +727,7 @@ mod tests {
             }),
             PeerResponse::Erasure(Bytes::new()),
             PeerResponse::AdminStatus(Bytes::new()),
+            PeerResponse::Stop(Bytes::new()),
             PeerResponse::Received(vec![(
                 TenantId::single(),
                 Received {

@@ -141,7 +141,7 @@ impl StreamNetwork for Arc<Sent> {
     fn connect(&self, address: Arc<str>) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>> {
         let sent = Arc::clone(self);
         async move {
-            let (mut from_peer, mut to_peer) = tokio::io::split(Tcp.connect(address).await?);
+            let (mut from_peer, mut to_peer) = tokio::io::split(Tcp::default().connect(address).await?);
             let (near, far) = tokio::io::duplex(1 << 20);
             let (mut from_caller, mut to_caller) = tokio::io::split(far);
             let sending = async move {
@@ -165,7 +165,7 @@ impl StreamNetwork for Arc<Sent> {
     }
 
     fn listen(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn StreamListener>>> {
-        Tcp.listen(address)
+        Tcp::default().listen(address)
     }
 }
 

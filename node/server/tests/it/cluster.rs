@@ -110,7 +110,7 @@ listen:
   {{otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0', admin: '127.0.0.1:0', peer: '{peer}', shutdown_grace: 2s}}
 cluster: {{plaintext: true, replicas: {replicas}}}
 shards: {{count: {shards}, follow_nodes: {follow_nodes}}}
-flush: {{tail_age: {tail_age}}}
+flush: {{tail_age: {tail_age}, stop_timeout: 0s}} # A stop stands for a crash in these tests.
 retention: {{interval: {retention_interval}}}
 compaction: {compaction}
 wal: {{segment_bytes: 8MiB, quota_bytes: 512MiB}}

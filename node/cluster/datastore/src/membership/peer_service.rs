@@ -16,6 +16,7 @@ use wire::ingest::TraceExcess;
 use super::replica_lag;
 use super::ring::RingClient;
 use crate::admin_api::Admin;
+use crate::orderly_stop::OrderlyStop;
 use crate::read::live_tails::{LiveTails, LogBound};
 use crate::read::reader::Reader;
 use crate::storage::peer_copies;
@@ -37,6 +38,7 @@ pub(crate) struct PeerService {
     parts: RwLock<Option<Arc<PeerServiceParts>>>,
     worker: RwLock<Option<Arc<Worker>>>,
     admin: RwLock<Weak<Admin>>,
+    orderly_stop: RwLock<Weak<OrderlyStop>>,
 }
 
 pub(crate) struct PeerServiceParts {
@@ -69,6 +71,11 @@ impl PeerService {
         *self.admin.write() = Arc::downgrade(admin);
     }
 
+    /// Starts answering the nodes that are stopping.
+    pub(crate) fn serve_stops(&self, orderly_stop: &Arc<OrderlyStop>) {
+        *self.orderly_stop.write() = Arc::downgrade(orderly_stop);
+    }
+
     fn reader(&self) -> Option<Arc<Reader>> {
         Some(Arc::clone(&self.parts.read().as_ref()?.shards.as_ref()?.reader))
     }
@@ -85,12 +92,18 @@ impl RequestHandler for PeerService {
     fn answer(&self, caller: Arc<Hello>, request: Bytes) -> BoxFuture<'static, Result<Bytes, Status>> {
         let (parts, worker) = (self.parts.read().clone(), self.worker.read().clone());
         let admin = self.admin.read().upgrade();
+        let orderly_stop = self.orderly_stop.read().upgrade();
         async move {
             let parts = parts.ok_or_else(|| Status::unavailable("the node is starting or stopping"))?;
             let request = PeerRequest::decode(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
             if let (PeerRequest::Job(job), Some(worker)) = (&request, worker) {
                 let job = LeaseRequest::decode(job).map_err(|error| Status::invalid_argument(error.to_string()))?;
                 return Ok(PeerResponse::Job(worker.handle(job).await.encode().into()).encode());
+            }
+            if let (PeerRequest::Stop(request), Some(orderly_stop)) = (&request, orderly_stop) {
+                let response = orderly_stop.serve(request).await;
+                let response = response.map_err(|error| Status::invalid_argument(error.to_string()))?;
+                return Ok(PeerResponse::Stop(response).encode());
             }
             let response = match (request, admin) {
                 (PeerRequest::AdminCommand(command), Some(admin)) => admin.serve_command(&command).await,
@@ -154,9 +167,10 @@ impl PeerServiceParts {
                 self.position(self.ring.propose_for(caller.from, command).await)
             }
             (PeerRequest::RingIndex, _) => self.position(self.ring.group().read_index().await),
-            (PeerRequest::Job(_) | PeerRequest::AdminCommand(_) | PeerRequest::AdminStatus, _) => {
-                PeerResponse::Refused(ApiError::new(Kind::Unavailable, "the node is starting"))
-            }
+            (
+                PeerRequest::Job(_) | PeerRequest::Stop(_) | PeerRequest::AdminCommand(_) | PeerRequest::AdminStatus,
+                _,
+            ) => PeerResponse::Refused(ApiError::new(Kind::Unavailable, "the node is starting")),
             // All other requests are for shards.
             (_, None) => self.not_leader(None),
             (PeerRequest::Trace(request), Some(shards)) => {

@@ -24,6 +24,7 @@ use wal::{Level, Wal};
 use super::scrub::DamagedLog;
 use crate::membership::ring::RingClient;
 use crate::write::state_machine::ShardMachine;
+use crate::write::write_pause::WritePause;
 use context::NodeContext;
 use process::{sleep_unless_stopped, tick_unless_stopped};
 use telemetry::notice::{Notices, shard_part};
@@ -39,6 +40,8 @@ const SPOOLED_MAX: usize = 64;
 /// the later one records that, and two concurrent uploads would both miss it. With more blocks the leader uploads
 /// anyway, because the former generation may never finish.
 const WAIT_FOR_FORMER: usize = 3;
+/// The last flush before a stop waits no longer than this for the former generation.
+const WAIT_FOR_FORMER_AT_STOP: Duration = Duration::from_secs(5);
 /// Half of the default `live_traces_max`. Traces of one or two spans would reach that limit before any other cut is due.
 const CUT_TRACES: usize = 50_000;
 /// Half of the default `query_memory_max`. Repeated LLM messages take little memory, but a search in them expands them.
@@ -55,6 +58,7 @@ pub(crate) struct FlushContext {
     pub(crate) context: NodeContext,
     pub(crate) wal: Wal,
     pub(crate) damaged_log: Arc<DamagedLog>,
+    pub(crate) pause: Arc<WritePause>,
     /// Heap bytes of this shard's live spans at which it cuts early.
     pub(crate) cut_heap_bytes: usize,
     /// Limits concurrent block builds of all shards: they fill at the same rate, and building all at once would leave
@@ -151,6 +155,10 @@ impl FlushContext {
     fn waits_for_former(&self, is_sealed: bool) -> bool {
         self.flusher.shard.head().spooled_blocks() <= WAIT_FOR_FORMER
             && self.wal.level() == Level::Normal
+            && self
+                .pause
+                .elapsed()
+                .is_none_or(|paused| paused < WAIT_FOR_FORMER_AT_STOP)
             && has_unflushed_predecessor(&self.ring.ring_view().state.map, self.flusher.shard.group(), is_sealed)
     }
 
@@ -171,6 +179,7 @@ impl FlushContext {
                 .tail()
                 .since
                 .is_some_and(|since| self.damaged_log.wants_cut(since)),
+            are_nodes_stopping: self.pause.elapsed().is_some(),
         };
         let (settings, now) = (&self.context.settings.flush, self.context.clock.monotonic());
         is_due(&unflushed, settings, self.cut_heap_bytes, self.wal.level(), now)
@@ -284,9 +293,12 @@ struct Unflushed {
     spooled_blocks: usize,
     /// The log may be unable to replay spans whose only other copy is in memory.
     log_is_damaged: bool,
+    /// A stopping node waits for this flush.
+    are_nodes_stopping: bool,
 }
 
-/// Whether to cut: the tail is large or old enough, or memory or the log is under pressure; and the spool has room.
+/// Whether to cut: the tail is large or old enough, memory or the log is under pressure, or nodes are stopping; and the spool
+/// has room.
 fn is_due(unflushed: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize, level: Level, now: Duration) -> bool {
     let Some(since) = unflushed.tail.since else {
         return false;
@@ -298,6 +310,7 @@ fn is_due(unflushed: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize
             || unflushed.message_bytes >= CUT_MESSAGE_BYTES
             || unflushed.traces >= CUT_TRACES
             || unflushed.log_is_damaged
+            || unflushed.are_nodes_stopping
             || level != Level::Normal)
 }
 
@@ -324,6 +337,7 @@ mod tests {
             traces: 1,
             spooled_blocks: 0,
             log_is_damaged: false,
+            are_nodes_stopping: false,
         }
     }
 

@@ -44,6 +44,7 @@ use super::stored_blocks::StoredBlocks;
 use crate::membership::ring::RingClient;
 use crate::write::proposal_batcher::ProposalBatcher;
 use crate::write::state_machine::ShardMachine;
+use crate::write::write_pause::WritePause;
 use backend::admin::DiskUsage;
 use context::NodeContext;
 use process::sleep_unless_stopped;
@@ -65,6 +66,7 @@ pub(crate) struct Replica {
     pub(crate) shard: Arc<Shard>,
     pub(crate) group: Group<ShardMachine>,
     pub(crate) batcher: ProposalBatcher,
+    pub(crate) pause: Arc<WritePause>,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
@@ -266,7 +268,9 @@ impl Shards {
                 }
             });
         }
+        let pause = Arc::<WritePause>::default();
         let flush = FlushContext {
+            pause: Arc::clone(&pause),
             flusher: self.flusher(&shard),
             group: group.clone(),
             ring: Arc::clone(&shared.ring),
@@ -290,6 +294,7 @@ impl Shards {
             shard,
             group,
             batcher,
+            pause,
             stop,
             tasks,
         };

@@ -207,10 +207,23 @@ impl Router {
         size: RequestSize,
     ) -> Result<TraceExcess, WriteError> {
         match self.shards.get(key) {
-            Some(replica) => self.store_limited(&replica, sub_batch, size).await,
+            Some(replica) => self.store_unless_paused(&replica, sub_batch, size).await,
             // The replica is still being opened.
             None => Err(WriteError::NotLeader(None)),
         }
+    }
+
+    async fn store_unless_paused(
+        &self,
+        replica: &Replica,
+        sub_batch: SubBatch,
+        size: RequestSize,
+    ) -> Result<TraceExcess, WriteError> {
+        replica.pause.check().map_err(WriteError::Refused)?;
+        let left_out = self.store_limited(replica, sub_batch, size).await?;
+        // The last flush may have missed spans that were applied after the pause began.
+        replica.pause.check().map_err(WriteError::Refused)?;
+        Ok(left_out)
     }
 
     /// Stores the spans that are within the per-trace limits.
@@ -301,7 +314,7 @@ impl Router {
         match self.shards.get(key) {
             Some(replica) => match replica.group.leader() {
                 Some(leader) if leader != self.ring.node() => Err(WriteError::NotLeader(Some(leader))),
-                _ => self.store_limited(&replica, sub_batch, size).await,
+                _ => self.store_unless_paused(&replica, sub_batch, size).await,
             },
             None if self.ring.ring_view().state.map.has_replaced(key) => Err(WriteError::Sealed),
             None => Err(WriteError::NotLeader(None)),
