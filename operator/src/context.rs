@@ -42,6 +42,11 @@ impl Context {
         stores.push(clusters);
     }
 
+    /// Drops the watch caches, whose watches have ended.
+    pub fn clear_stores(&self) {
+        self.stores.write().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
     /// Whether the watch cache holds this cluster.
     pub(crate) fn has_cluster(&self, name: &str, namespace: &str) -> bool {
         let cluster = ObjectRef::<TracingCluster>::new(name).within(namespace);

@@ -1,7 +1,7 @@
 //! Leader election among operator replicas, by a Kubernetes Lease.
 //!
 //! **Always holds:** a leader that could not renew for [`RENEW_WITHIN`] stops before another replica may take over
-//! after [`LEASE`]. A leader that runs past its lease anyway (a frozen process) is harmless: every disruption is first
+//! after [`LEASE`], and then stands by like any other replica. A leader that runs past its lease anyway (a frozen process) is harmless: every disruption is first
 //! written into the resource, conditional on the resource version that was read.
 
 use std::time::Duration;
@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 const LEASE: SignedDuration = SignedDuration::from_secs(15);
 const RENEW_WITHIN: Duration = Duration::from_secs(10);
+/// The lease minus [`RENEW_WITHIN`], so that a new leader too stops before its lease expires.
+const ACQUIRE_WITHIN: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(2);
 
 /// This replica's part in the election.
@@ -43,20 +45,41 @@ impl Leader {
         }
     }
 
-    /// Returns once this replica holds the lease.
-    pub async fn acquire(&self) {
+    /// Runs `work` while this replica holds the lease, until the work ends, or until `stop` while the replica waits for the
+    /// lease. If the lease is lost, the work is dropped at once, and begins again when the lease is regained.
+    pub async fn lead(&self, mut work: impl AsyncFnMut(), stop: impl Future<Output = ()>) {
+        let mut stop = std::pin::pin!(stop);
         loop {
-            match self.try_once(Timestamp::now()).await {
-                Ok(true) => return,
-                Ok(false) => {}
-                Err(error) => tracing::warn!(%error, "the lease cannot be read or written"),
+            tokio::select! {
+                biased;
+                () = &mut stop => return,
+                () = self.acquire() => {}
+            }
+            tokio::select! {
+                // After a stall, the lease is checked before the work goes on.
+                biased;
+                () = self.hold() => tracing::warn!("the lease is lost; this replica reconciles nothing until it has regained it"),
+                () = work() => return self.release().await,
+            }
+        }
+    }
+
+    /// Returns once this replica holds the lease.
+    async fn acquire(&self) {
+        loop {
+            // A late answer would leave too little of the lease, and a request that hangs would end the election.
+            match tokio::time::timeout(ACQUIRE_WITHIN, self.try_once(Timestamp::now())).await {
+                Ok(Ok(true)) => return,
+                Ok(Ok(false)) => {}
+                Ok(Err(error)) => tracing::warn!(%error, "the lease cannot be read or written"),
+                Err(_) => tracing::warn!("the request for the lease has timed out"),
             }
             tokio::time::sleep(RETRY).await;
         }
     }
 
     /// Keeps renewing the lease; returns when it is lost.
-    pub async fn hold(&self) {
+    async fn hold(&self) {
         let mut renewed = Instant::now();
         loop {
             tokio::time::sleep(RETRY).await;
@@ -74,7 +97,7 @@ impl Leader {
     }
 
     /// Releases the lease, so that the next leader need not wait for its expiry.
-    pub async fn release(&self) {
+    async fn release(&self) {
         if let Ok(mut lease) = self.api.get(&self.name).await
             && holder(&lease) == Some(&self.holder)
         {

@@ -147,44 +147,63 @@ async fn main() -> anyhow::Result<()> {
     println!("listening http {}", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, health(context.clone(), leads.clone())).into_future());
 
-    let mut stop = signals()?;
-    let leader = Leader::new(client.clone(), &args.namespace, &args.lease, args.identity.clone());
-    if !args.no_leader_election {
-        tokio::select! {
-            () = leader.acquire() => {}
-            _ = stop.changed() => return Ok(()),
-        }
+    let stop = signals()?;
+    let work = async || reconcile_until_stopped(&args, &context, &leads, &stop).await;
+    if args.no_leader_election {
+        work().await;
+    } else {
+        let leader = Leader::new(client, &args.namespace, &args.lease, args.identity.clone());
+        leader.lead(work, stopped(stop.clone())).await;
     }
+    Ok(())
+}
+
+/// One term as the leader. Its end, also by cancellation, makes this replica a standby again.
+struct Term<'a> {
+    context: &'a Context,
+    leads: &'a AtomicBool,
+}
+
+impl Drop for Term<'_> {
+    fn drop(&mut self) {
+        self.leads.store(false, Ordering::Relaxed);
+        // Otherwise a standby would export conditions that no watch updates.
+        self.context.clear_stores();
+    }
+}
+
+/// Runs the controllers. Cancel: running reconciliations are aborted.
+async fn reconcile_until_stopped(
+    args: &Args,
+    context: &Arc<Context>,
+    leads: &AtomicBool,
+    stop: &watch::Receiver<bool>,
+) {
+    let _term = Term { context, leads };
     leads.store(true, Ordering::Relaxed);
     println!("leading");
-    tokio::spawn(discover(context.clone()));
-    let loops = async {
-        let spaces: Vec<Option<&str>> = if args.watch_namespaces.is_empty() {
-            vec![None]
-        } else {
-            args.watch_namespaces.iter().map(|name| Some(name.as_str())).collect()
-        };
-        let stop = stop.clone();
-        let all = spaces.into_iter().map(|space| {
-            let mut stop = stop.clone();
-            run(context.clone(), space, args.watch_labels.as_deref(), async move {
-                let _ = stop.changed().await;
-            })
-        });
-        futures::future::join_all(all).await;
+    let spaces: Vec<Option<&str>> = if args.watch_namespaces.is_empty() {
+        vec![None]
+    } else {
+        args.watch_namespaces.iter().map(|name| Some(name.as_str())).collect()
     };
-    if args.no_leader_election {
-        loops.await;
-        return Ok(());
-    }
+    let controllers = spaces.into_iter().map(|space| {
+        run(
+            context.clone(),
+            space,
+            args.watch_labels.as_deref(),
+            stopped(stop.clone()),
+        )
+    });
     tokio::select! {
-        () = loops => {
-            leader.release().await;
-            Ok(())
-        }
-        // A replica that has lost the lease must stop at once, without finishing its reconciliations.
-        () = leader.hold() => anyhow::bail!("the lease is lost; another replica is the leader"),
+        _ = futures::future::join_all(controllers) => {}
+        () = discover(context.clone()) => {}
     }
+}
+
+async fn stopped(mut signals: watch::Receiver<bool>) {
+    // The sender is never dropped.
+    let _ = signals.wait_for(|is_stopped| *is_stopped).await;
 }
 
 fn log(args: &Args) {

@@ -11,6 +11,7 @@ mod deletion;
 mod examples;
 pub(crate) mod grafana;
 mod grafana_queries;
+mod lease;
 mod many_tenants;
 mod misconfiguration;
 mod namespaced;
