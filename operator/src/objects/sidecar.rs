@@ -49,9 +49,10 @@ impl Sidecar {
         }
     }
 
-    /// Whether it makes Grafana read a changed file.
+    /// Whether the sidecar makes Grafana read a changed file. Since version 15, Grafana's chart does that with a script.
     pub(crate) fn reloads(&self) -> bool {
-        self.variable("METHOD") != Some("LIST") && self.variable("REQ_URL").is_some()
+        let has_url = self.variable("REQ_URL").or(self.variable("RELOAD_URL")).is_some();
+        self.variable("METHOD") != Some("LIST") && has_url
     }
 
     pub(crate) fn is_for_datasources(&self, label: &str) -> bool {

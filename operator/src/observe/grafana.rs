@@ -34,7 +34,15 @@ use crate::ownership::Owner;
 use crate::refusal::tolerate;
 
 /// The variables of k8s-sidecar that decide what it reads. Others may hold Grafana's password.
-const VARIABLES: [&str; 6] = ["LABEL", "LABEL_VALUE", "METHOD", "NAMESPACE", "REQ_URL", "RESOURCE"];
+const VARIABLES: [&str; 7] = [
+    "LABEL",
+    "LABEL_VALUE",
+    "METHOD",
+    "NAMESPACE",
+    "RELOAD_URL",
+    "REQ_URL",
+    "RESOURCE",
+];
 const CONFIG_MAP: &str = "v1/ConfigMap";
 const SECRET: &str = "v1/Secret";
 const PROVISIONING_FOLDER: &str = "/provisioning/datasources";

@@ -141,6 +141,14 @@ async fn each_obstacle_is_named_with_its_line() {
             "kind: ConfigMap",
         ),
         (GRAFANA, grafana(&[("METHOD", "LIST")]), "Unknown", "when it starts"),
+        (GRAFANA, grafana(&[("RELOAD_URL", "")]), "Unknown", "when it starts"),
+        // Grafana's chart before version 15.
+        (
+            GRAFANA,
+            grafana(&[("RELOAD_URL", ""), ("REQ_URL", "reload")]),
+            "True",
+            "watches",
+        ),
         (GRAFANA, json!({"status": null}), "Unknown", "not ready"),
         ("v1/other/pods/grafana", grafana(&[]), "False", "sidecar.namespace"),
     ] {

@@ -14,7 +14,7 @@ pub(crate) const SOURCES: &str = "v1/monitoring/secrets/a-main-datasources";
 pub(crate) const VARIABLES: [(&str, &str); 3] = [
     ("LABEL", "grafana_datasource"),
     ("RESOURCE", "both"),
-    ("REQ_URL", "reload"),
+    ("RELOAD_URL", "reload"),
 ];
 
 /// Grafana's pod, with more variables for the sidecar of data sources.

@@ -16,7 +16,7 @@ fn grafana_in(namespace: &str) -> Vec<Value> {
     let env = [
         ("LABEL", "grafana_datasource"),
         ("RESOURCE", "both"),
-        ("REQ_URL", "http://localhost:3000/reload"),
+        ("RELOAD_URL", "http://localhost:3000/reload"),
     ];
     let env = env.map(|(name, value)| json!({"name": name, "value": value}));
     let metadata = json!({"name": "grafana", "namespace": namespace, "labels": {"app.kubernetes.io/name": "grafana"}});
