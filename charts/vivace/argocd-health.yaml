@@ -8,13 +8,11 @@ data:
       return waiting
     end
     local conditions = setmetatable({}, {__index = function() return {} end})
-    local referred = {}
     for _, condition in ipairs(obj.status.conditions or {}) do
       conditions[condition.type] = condition
-      referred["see condition " .. condition.type] = condition.message
     end
     local function health(status, condition)
-      return {status = status, message = referred[condition.message] or condition.message}
+      return {status = status, message = condition.message}
     end
     if conditions.Paused.status == "True" then
       return health("Suspended", conditions.Paused)

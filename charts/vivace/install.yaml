@@ -441,24 +441,30 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Ready pods
-      jsonPath: .status.readyReplicas
+    - description: Whether the cluster serves, and has applied its spec
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
-      type: integer
-    - description: Existing pods
-      jsonPath: .status.replicas
-      name: Desired
-      type: integer
-    - description: Whether spans are accepted and queries answered
-      jsonPath: .status.conditions[?(@.type=="Available")].status
-      name: Available
       type: string
     - description: For display; tools should read the conditions
       jsonPath: .status.phase
       name: Status
       type: string
+    - description: Ready pods
+      jsonPath: .status.readyReplicas
+      name: Nodes
+      type: integer
     - jsonPath: .status.version
       name: Version
+      type: string
+    - description: Existing pods
+      jsonPath: .status.replicas
+      name: Desired
+      priority: 1
+      type: integer
+    - description: Whether spans are accepted and queries answered
+      jsonPath: .status.conditions[?(@.type=="Available")].status
+      name: Available
+      priority: 1
       type: string
     - jsonPath: .status.raft.leader
       name: Leader
@@ -484,6 +490,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: The cause and the remedy, unless the resource is ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Message
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -799,9 +809,9 @@ spec:
                         - Required
                         type: string
                       senderNamespaceSelector:
-                        description: 'Namespaces that get current copies of the Secret
-                          trc-CLUSTER-write and of the ConfigMap trc-CLUSTER-ca. Default:
-                          none. Change: live.'
+                        description: 'Namespaces that get current copies of the Secrets
+                          trc-CLUSTER-write and trc-CLUSTER-write-sdk, and of the
+                          ConfigMap trc-CLUSTER-ca. Default: none. Change: live.'
                         properties:
                           matchExpressions:
                             description: matchExpressions is a list of label selector
@@ -6982,6 +6992,11 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: The cause and the remedy, unless the resource is ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Message
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -8060,8 +8075,8 @@ spec:
                 maxLength: 1024
                 type: string
               conditions:
-                description: Accepted, Synced, AccessProtected, DatasourceReady, SpanMetricsWritten,
-                  ReceiversAccepted, BudgetEnforced, Ready.
+                description: Ready, Accepted and Synced, and the conditions of the
+                  features that the tenant uses.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -8643,8 +8658,12 @@ spec:
             - {name: http, containerPort: 8081, protocol: TCP}
           livenessProbe:
             httpGet: {path: /healthz, port: http}
+            # A replica that is short of CPU answers late, and a restart would not help it.
+            timeoutSeconds: 10
+            failureThreshold: 6
           readinessProbe:
             httpGet: {path: /readyz, port: http}
+            timeoutSeconds: 10
           resources:
             limits:
               memory: 256Mi

@@ -5,10 +5,12 @@ global:
   # Registry for every image that names none, for example in an air-gapped cluster.
   imageRegistry: ""
 
-# A first TracingCluster, in the release's namespace. It is kept on uninstall.
+# A first TracingCluster. It is kept on uninstall.
 cluster:
   create: false
   name: main
+  # Created if it is missing. Empty: the release's namespace, whose deletion would remove the operator before the cluster.
+  namespace: ""
   # Empty: one small node that keeps its spans on its volume.
   spec: {}
 

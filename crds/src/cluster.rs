@@ -84,21 +84,9 @@ pub enum DeletionPolicy {
     selectable = ".spec.storage.type",
     printcolumn(
         name = "Ready",
-        type_ = "integer",
-        json_path = ".status.readyReplicas",
-        description = "Ready pods"
-    ),
-    printcolumn(
-        name = "Desired",
-        type_ = "integer",
-        json_path = ".status.replicas",
-        description = "Existing pods"
-    ),
-    printcolumn(
-        name = "Available",
         type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Available\")].status",
-        description = "Whether spans are accepted and queries answered"
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
+        description = "Whether the cluster serves, and has applied its spec"
     ),
     printcolumn(
         name = "Status",
@@ -106,7 +94,27 @@ pub enum DeletionPolicy {
         json_path = ".status.phase",
         description = "For display; tools should read the conditions"
     ),
+    printcolumn(
+        name = "Nodes",
+        type_ = "integer",
+        json_path = ".status.readyReplicas",
+        description = "Ready pods"
+    ),
     printcolumn(name = "Version", type_ = "string", json_path = ".status.version"),
+    printcolumn(
+        name = "Desired",
+        type_ = "integer",
+        json_path = ".status.replicas",
+        description = "Existing pods",
+        priority = 1
+    ),
+    printcolumn(
+        name = "Available",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Available\")].status",
+        description = "Whether spans are accepted and queries answered",
+        priority = 1
+    ),
     printcolumn(name = "Leader", type_ = "string", json_path = ".status.raft.leader", priority = 1),
     printcolumn(
         name = "Shards-Degraded",
@@ -128,7 +136,13 @@ pub enum DeletionPolicy {
         description = "Ready scanners",
         priority = 1
     ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
+        description = "The cause and the remedy, unless the resource is ready"
+    )
 )]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = rules([cluster_rules(), scanners::spec_rules(), crate::omissions::of_cluster()].concat())))]

@@ -14,6 +14,7 @@
 pub mod admission;
 pub mod classification;
 pub mod cluster;
+mod condition;
 mod definition;
 mod omissions;
 pub mod protective;
@@ -25,6 +26,7 @@ pub mod tenant;
 
 pub use cluster::status::TracingClusterStatus;
 pub use cluster::{TracingCluster, TracingClusterSpec};
+pub use condition::ConditionType;
 pub use definition::{crd_yaml, definitions};
 pub use quantity::{Period, QuantityError, Size};
 pub use tenant::{TracingTenant, TracingTenantSpec, TracingTenantStatus};

@@ -77,7 +77,14 @@ pub struct ClusterReference {
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status"
     ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
+        description = "The cause and the remedy, unless the resource is ready",
+        priority = 1
+    )
 )]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = rules([tenant_rules(), crate::omissions::of_tenant()].concat())))]
@@ -249,7 +256,7 @@ pub struct TracingTenantStatus {
     /// When it was accepted first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted_at: Option<Time>,
-    /// Accepted, Synced, AccessProtected, DatasourceReady, SpanMetricsWritten, ReceiversAccepted, BudgetEnforced, Ready.
+    /// Ready, Accepted and Synced, and the conditions of the features that the tenant uses.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// The effective limits, after the cluster's defaults and bounds.

@@ -19,24 +19,30 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Ready pods
-      jsonPath: .status.readyReplicas
+    - description: Whether the cluster serves, and has applied its spec
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
-      type: integer
-    - description: Existing pods
-      jsonPath: .status.replicas
-      name: Desired
-      type: integer
-    - description: Whether spans are accepted and queries answered
-      jsonPath: .status.conditions[?(@.type=="Available")].status
-      name: Available
       type: string
     - description: For display; tools should read the conditions
       jsonPath: .status.phase
       name: Status
       type: string
+    - description: Ready pods
+      jsonPath: .status.readyReplicas
+      name: Nodes
+      type: integer
     - jsonPath: .status.version
       name: Version
+      type: string
+    - description: Existing pods
+      jsonPath: .status.replicas
+      name: Desired
+      priority: 1
+      type: integer
+    - description: Whether spans are accepted and queries answered
+      jsonPath: .status.conditions[?(@.type=="Available")].status
+      name: Available
+      priority: 1
       type: string
     - jsonPath: .status.raft.leader
       name: Leader
@@ -62,6 +68,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: The cause and the remedy, unless the resource is ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Message
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -317,7 +327,7 @@ spec:
                         - Required
                         type: string
                       senderNamespaceSelector:
-                        description: "Namespaces that get current copies of the Secret trc-CLUSTER-write and of the ConfigMap trc-CLUSTER-ca. Default: none. Change: live."
+                        description: "Namespaces that get current copies of the Secrets trc-CLUSTER-write and trc-CLUSTER-write-sdk, and of the ConfigMap trc-CLUSTER-ca. Default: none. Change: live."
                         properties:
                           matchExpressions:
                             description: >-

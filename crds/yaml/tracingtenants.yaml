@@ -46,6 +46,11 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: The cause and the remedy, unless the resource is ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Message
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -946,8 +951,8 @@ spec:
                 type: string
               conditions:
                 description: >-
-                  Accepted, Synced, AccessProtected, DatasourceReady, SpanMetricsWritten,
-                  ReceiversAccepted, BudgetEnforced, Ready.
+                  Ready, Accepted and Synced, and the conditions of the features that the tenant
+                  uses.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

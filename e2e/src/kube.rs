@@ -271,18 +271,11 @@ pub fn charts() -> PathBuf {
 
 /// Status, reason and message of a condition; empty strings if the condition is absent.
 pub fn condition(object: &Value, kind: &str) -> (String, String, String) {
-    let of = |kind: &str| {
-        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-        conditions.find(|condition| condition["type"] == kind).cloned()
-    };
-    let mut found = of(kind).unwrap_or_default();
-    // The operator writes a shared message once; the other conditions refer to it.
-    let holder = found["message"]
-        .as_str()
-        .and_then(|text| of(text.strip_prefix("see condition ")?));
-    if let Some(holder) = holder {
-        found["message"] = holder["message"].clone();
-    }
+    let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+    let found = conditions
+        .find(|condition| condition["type"] == kind)
+        .cloned()
+        .unwrap_or_default();
     let text = |key: &str| found[key].as_str().unwrap_or_default().to_owned();
     (text("status"), text("reason"), text("message"))
 }

@@ -10,9 +10,9 @@ mod grafana;
 
 use std::time::Duration;
 
-use crds::TracingCluster;
 use crds::cluster::DeletionPolicy;
 use crds::cluster::storage::StorageType;
+use crds::{ConditionType, TracingCluster};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::batch::v1::Job;
@@ -162,8 +162,13 @@ async fn report_progress(
 ) -> Result<bool, Error> {
     let before = resource.status.clone().unwrap_or_default();
     let mut conditions = Conditions::new(&before.conditions, resource.metadata.generation, Timestamp::now());
-    conditions.set("Ready", false, reason, message);
-    conditions.set(if is_stuck { "Stalled" } else { "Reconciling" }, true, reason, message);
+    conditions.set(ConditionType::Ready, false, reason, message);
+    let progress = if is_stuck {
+        ConditionType::Stalled
+    } else {
+        ConditionType::Reconciling
+    };
+    conditions.set(progress, true, reason, message);
     let mut status = before.clone();
     status.conditions = conditions.finish();
     status.phase = Some("Deleting".to_owned());
@@ -249,6 +254,7 @@ async fn delete_scanners(client: &Client, owner: &Owner) -> Result<(), Error> {
 async fn delete_senders_copies(client: &Client, cluster: Locator<'_>) -> Result<(), Error> {
     let copied = [
         names::cluster_token(cluster.name, names::WRITE_TOKEN),
+        names::cluster_token(cluster.name, &names::sdk_settings(names::WRITE_TOKEN)),
         names::cluster_ca(cluster.name),
     ];
     let owner = Owner::from(cluster);

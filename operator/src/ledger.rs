@@ -90,6 +90,15 @@ impl Grant {
         format!("{}/{}", self.namespace, self.secret)
     }
 
+    /// The name of the Secret with the settings of an SDK; `None` unless the grant may send.
+    pub fn sdk_secret(&self) -> Option<String> {
+        let name = names::sdk_settings(&self.name);
+        self.roles.contains(&Role::Write).then(|| match self.tenant() {
+            Some(_) => names::tenant_token(&self.owner.name, &name),
+            None => names::cluster_token(&self.owner.name, &name),
+        })
+    }
+
     /// The tenant id, if the grant belongs to a TracingTenant.
     pub(crate) fn tenant(&self) -> Option<&str> {
         let is_of_tenant = self.owner.kind == "TracingTenant";
@@ -210,6 +219,8 @@ pub enum TokenProblem {
     Duplicate,
     #[error("belongs to another cluster: rename the grant")]
     Taken,
+    #[error("exists already, and is not the operator's: rename or delete it")]
+    NotOurs,
     #[error("is not created: a cluster is limited to {GRANTS_MAX} tokens")]
     TooMany,
     #[error("is refused by the API server: {0}")]
@@ -222,7 +233,7 @@ impl TokenProblem {
         match self {
             Self::Unusable => "TokenUnusable",
             Self::Duplicate => "TokenNotUnique",
-            Self::Taken => "NameTaken",
+            Self::Taken | Self::NotOurs => "NameTaken",
             Self::TooMany => "TooManyTokens",
             Self::Refused(_) => "SecretRefused",
         }

@@ -391,6 +391,11 @@ pub fn cluster_token(cluster: &str, grant: &str) -> String {
     format!("trc-{cluster}-{grant}")
 }
 
+/// Takes the place of a grant's name in the name of the Secret with its settings for SDKs.
+pub fn sdk_settings(grant: &str) -> String {
+    format!("{grant}-sdk")
+}
+
 /// Secret with a token of a TracingTenant.
 pub fn tenant_token(tenant: &str, grant: &str) -> String {
     of_tenant(tenant, grant)

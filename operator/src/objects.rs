@@ -65,7 +65,9 @@ use crate::token::Token;
 
 pub(crate) use config_map::FILE as SETTINGS_FILE;
 pub use overlay::Ignored;
-pub(crate) use pod::{client_secret_file, issuer_ca_file, pod_spec, service_account_keys, tls_secret};
+pub(crate) use pod::{
+    STOP_TIMEOUT, client_secret_file, issuer_ca_file, pod_spec, restart_grace_seconds, service_account_keys, tls_secret,
+};
 pub(crate) use policy::dns_names;
 pub use policy::{Evictions, disruption_budget};
 pub use stateful_set::ClaimTemplate;
@@ -132,8 +134,8 @@ pub struct ObjectInputs {
     pub trust: Trust,
     /// The other namespaces that get the cluster's write token and its CA.
     pub sender_namespaces: Vec<String>,
-    /// The Secret with that token, once it exists.
-    pub for_senders: Option<SecretData>,
+    /// The Secrets with that token by name, once it exists.
+    pub for_senders: BTreeMap<String, SecretData>,
     /// The value of the restart annotation for the pod template.
     pub restarted_at: Option<String>,
     /// The object store's own pods, as far as known.

@@ -26,8 +26,8 @@ mod usage;
 
 use std::collections::BTreeMap;
 
-use crds::TracingCluster;
 use crds::cluster::status::TracingClusterStatus;
+use crds::{ConditionType, TracingCluster};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Serialize;
@@ -44,14 +44,23 @@ use numbers::{certificates, datasources, effective, endpoints, members, number, 
 
 /// The conditions to drop while a spec is not applied. Running nodes are unaffected, so their conditions stay. A previous
 /// `Erased` may refer to other queries than the spec's.
-const OUTDATED_BY_HOLD: [&str; 4] = ["Reconciling", "Stalled", "Paused", erasure::ERASED];
+const OUTDATED_BY_HOLD: [ConditionType; 4] = [
+    ConditionType::Reconciling,
+    ConditionType::Stalled,
+    ConditionType::Paused,
+    ConditionType::Erased,
+];
 
 /// The status after the API server refused a request or a Secret was unusable; `cause` is the error message.
 pub fn refused_by_api(resource: &TracingCluster, cause: &str, now: Timestamp) -> TracingClusterStatus {
     let text = format!(
         "{cause}. The pods are not changed until that is corrected, in this resource or in the named object; the operator retries every minute"
     );
-    held_status(resource, &Hold::new("Stalled", "Stalled", "ObjectRefused", text), now)
+    held_status(
+        resource,
+        &Hold::new("Stalled", ConditionType::Stalled, "ObjectRefused", text),
+        now,
+    )
 }
 
 /// The previous status with `Ready` false, for a spec that is not applied.
@@ -68,7 +77,7 @@ fn with_hold(
     let generation = resource.metadata.generation;
     let before = resource.status.as_ref().map_or(&[][..], |before| &before.conditions);
     let mut conditions = Conditions::new(before, generation, now);
-    conditions.set("Ready", false, hold.reason, &hold.message);
+    conditions.set(ConditionType::Ready, false, hold.reason, &hold.message);
     conditions.set(hold.condition, true, hold.reason, &hold.message);
     conditions.keep_others(&status.conditions, &OUTDATED_BY_HOLD);
     status.conditions = conditions.finish();

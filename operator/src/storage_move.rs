@@ -7,6 +7,7 @@
 //! it was, and the API server admits another bucket or the former spec. Meanwhile the cluster is reconciled under its last
 //! valid spec.
 
+use crds::ConditionType;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams, PostParams};
@@ -34,13 +35,13 @@ enum Progress {
 pub(crate) async fn step(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<(Hold, bool), kube::Error> {
     if cluster.is_paused() {
         let text = "the blocks are copied into the bucket after the pause";
-        return Ok((Hold::new("Paused", "Paused", "Asked", text), false));
+        return Ok((Hold::new("Paused", ConditionType::Paused, "Asked", text), false));
     }
     let progress = match progress(client, cluster, observed).await {
         Err(error) if refusal::is_permanent(&error) => Progress::Failed(refusal::message(&error)),
         progress => progress?,
     };
-    let busy = |text: &str| Hold::new(PHASE, "Reconciling", PHASE, text);
+    let busy = |text: &str| Hold::new(PHASE, ConditionType::Reconciling, PHASE, text);
     let mut hold = match &progress {
         Progress::Copied => busy("the blocks are copied; the node restarts on the bucket"),
         Progress::Copying(job) => busy(&format!("Job {job} copies the blocks into the bucket")),
@@ -49,7 +50,7 @@ pub(crate) async fn step(client: &Client, cluster: &Cluster, observed: &Observed
                 "the blocks cannot be copied into the bucket: {cause}. The node runs on its volume as before: correct that, or revert \
                  spec.storage"
             );
-            Hold::new("Stalled", "Stalled", "CopyFailed", text)
+            Hold::new("Stalled", ConditionType::Stalled, "CopyFailed", text)
         }
     };
     hold.spared = vec![

@@ -13,5 +13,5 @@ spec:
   auth:
     access:
       mode: Required
-      # These namespaces get the Secret trc-main-write and the CA.
+      # These namespaces get the Secrets trc-main-write and trc-main-write-sdk, and the CA.
       senderNamespaceSelector: {matchLabels: {tracing.vivace.dev/send: main}}

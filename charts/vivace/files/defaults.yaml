@@ -3,7 +3,7 @@
 # In these maps, each absent key gets its default.
 sections:
   global: {imageRegistry: ""}
-  cluster: {create: false, name: main, spec: {}}
+  cluster: {create: false, name: main, namespace: "", spec: {}}
   image: {registry: "", repository: vivace-operator, tag: "", digest: "", pullPolicy: IfNotPresent}
   nodeImage: {registry: "", repository: vivace, tag: ""}
   crds: {enabled: true, keep: true}

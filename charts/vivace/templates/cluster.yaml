@@ -1,8 +1,20 @@
 {{- include "vivace.defaults" . -}}
+{{- $namespace := default .Release.Namespace .Values.cluster.namespace }}
+{{- if and .Values.cluster.create (ne $namespace .Release.Namespace) (not (lookup "v1" "Namespace" "" $namespace)) }}
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: {{ $namespace }}
+  annotations:
+    # The volumes would be deleted with it.
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+---
+{{- end }}
 {{- /* Helm lets go of the demo cluster once it has moved into a bucket, even if a later upgrade reuses cluster.create. */}}
 {{- $live := dict }}
 {{- if and .Values.cluster.create (not .Values.cluster.spec) (.Capabilities.APIVersions.Has "tracing.vivace.dev/v1alpha1/TracingCluster") }}
-{{- $live = lookup "tracing.vivace.dev/v1alpha1" "TracingCluster" .Release.Namespace .Values.cluster.name }}
+{{- $live = lookup "tracing.vivace.dev/v1alpha1" "TracingCluster" $namespace .Values.cluster.name }}
 {{- end }}
 {{- if and .Values.cluster.create (eq (dig "spec" "storage" "type" "Filesystem" $live) "Filesystem") }}
 {{- $demo := dict "size" "demo" "storage" (dict "type" "Filesystem") }}
@@ -14,7 +26,7 @@ apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:
   name: {{ .Values.cluster.name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ $namespace }}
   labels:
     app.kubernetes.io/managed-by: {{ .Release.Service }}
   annotations:

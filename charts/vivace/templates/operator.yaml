@@ -74,8 +74,12 @@ spec:
             - {name: http, containerPort: 8081, protocol: TCP}
           livenessProbe:
             httpGet: {path: /healthz, port: http}
+            # A replica that is short of CPU answers late, and a restart would not help it.
+            timeoutSeconds: 10
+            failureThreshold: 6
           readinessProbe:
             httpGet: {path: /readyz, port: http}
+            timeoutSeconds: 10
           resources: {{- toYaml .Values.resources | nindent 12 }}
           {{- with .Values.securityContext }}
           securityContext: {{- toYaml . | nindent 12 }}

@@ -242,7 +242,7 @@ pub struct Access {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "AccessMode")]
     pub mode: Option<AccessMode>,
-    /// Namespaces that get current copies of the Secret trc-CLUSTER-write and of the ConfigMap trc-CLUSTER-ca. Default: none.
+    /// Namespaces that get current copies of the Secrets trc-CLUSTER-write and trc-CLUSTER-write-sdk, and of the ConfigMap trc-CLUSTER-ca. Default: none.
     /// Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sender_namespace_selector: Option<LabelSelector>,

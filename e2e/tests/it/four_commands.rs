@@ -87,7 +87,7 @@ async fn four_commands_lead_to_a_trace_and_on_to_production() {
     let first = uid().await;
     for line in [
         &install.replace(" install ", " upgrade "),
-        "helm uninstall vivace -n tracing",
+        "helm uninstall vivace -n tracing-system",
         install,
     ] {
         run(line).await;

@@ -1,6 +1,7 @@
 //! The disaster recovery drill: the folder of docs/kubernetes/gitops.md runs under a counted load, its Kubernetes is destroyed,
 //! and the same folder is applied to a new one. Clients keep their tokens and their CA.
 
+mod deleted_namespace;
 mod flux;
 
 use std::net::SocketAddr;
@@ -91,10 +92,13 @@ fn trace(number: u32, age: Duration) -> Value {
     json!({"resourceSpans": [{"scopeSpans": [{"spans": Vec::from_iter(spans)}]}]})
 }
 
-/// A client of the Service `main`.
+/// A tenant's client of the Service `main`.
+#[derive(Clone)]
 struct Client {
     http: reqwest::Client,
     address: String,
+    write_token: &'static str,
+    read_token: &'static str,
 }
 
 impl Client {
@@ -102,7 +106,7 @@ impl Client {
         let request = self
             .http
             .post(format!("https://{HOST}:4318/v1/traces"))
-            .bearer_auth(WRITE_TOKEN);
+            .bearer_auth(self.write_token);
         strict::send(request.json(&trace(number, Duration::ZERO)))
             .await?
             .error_for_status()?;
@@ -113,7 +117,7 @@ impl Client {
         let request = self
             .http
             .get(format!("https://{HOST}:3200{path}"))
-            .bearer_auth(READ_TOKEN);
+            .bearer_auth(self.read_token);
         let text = strict::send(request).await?.error_for_status()?.text().await?;
         ensure!(!text.contains("PARTIAL") && !text.contains("@example.com"), "{text}");
         Ok(text)
@@ -168,6 +172,8 @@ async fn connect(kubernetes: &LocalCluster, ca: &str) -> Client {
     Client {
         http: http.build().unwrap(),
         address,
+        write_token: WRITE_TOKEN,
+        read_token: READ_TOKEN,
     }
 }
 

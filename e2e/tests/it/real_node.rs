@@ -378,7 +378,7 @@ async fn the_standby_operator_takes_over(context: &ScenarioContext<'_>, load: &L
         .unwrap();
     context
         .wait("the new leader acts", |cluster| {
-            cluster["status"]["effective"]["retention"] == "5d" && condition(cluster, "TenantsSynced").0 == "True"
+            cluster["status"]["effective"]["retention"] == "5d" && condition(cluster, "TenantsSynced").0 != "False"
         })
         .await;
     load.check("the leading operator is killed").await;

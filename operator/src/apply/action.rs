@@ -12,11 +12,12 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Error, ResourceExt as _};
 use serde_json::json;
 
-use crate::admin::{AdminError, Command};
+use crate::admin::{AdminError, Command, Drain};
 use crate::api::{patch_params, publish_event};
 use crate::apply::ca;
 use crate::context::Context;
 use crate::names;
+use crate::objects::restart_grace_seconds;
 use crate::observe::nodes::{Nodes, client_address};
 use crate::plan::{Plan, PlannedAction};
 use crate::refusal;
@@ -77,8 +78,13 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
             return Ok(Outcome::Done);
         }
         PlannedAction::Evict { pod, uid } => {
+            // A drained node knows that it will be back. Any other would wait for minutes if the bucket were down.
+            let is_drained = observed.nodes.get(pod).is_some_and(|node| node.drain != Drain::None);
             let params = EvictParams {
-                delete_options: Some(with_uid(uid)),
+                delete_options: Some(DeleteParams {
+                    grace_period_seconds: (!is_drained).then(|| restart_grace_seconds(cluster)),
+                    ..with_uid(uid)
+                }),
                 ..EvictParams::default()
             };
             pods().evict(pod, &params).await.map(drop)

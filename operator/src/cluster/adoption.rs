@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use crds::cluster::access::AccessMode;
 use crds::cluster::storage::Recovery;
 use crds::tenant::TracingTenantStatus;
-use crds::{TracingClusterSpec, TracingTenant};
+use crds::{ConditionType, TracingClusterSpec, TracingTenant};
 use kube::ResourceExt as _;
 
 use crate::cluster::tenants::Rejection;
@@ -32,7 +32,7 @@ pub enum StoredTenants {
 /// Whether the condition `Accepted` is true.
 pub(crate) fn is_accepted(tenant: &TracingTenant) -> bool {
     let mut conditions = tenant.status.iter().flat_map(|status| &status.conditions);
-    conditions.any(|condition| condition.type_ == "Accepted" && condition.status == "True")
+    conditions.any(|condition| condition.type_ == ConditionType::Accepted.as_str() && condition.status == "True")
 }
 
 /// Whether the spec alone gives existing spans to the TracingTenant of this namespace and name. `namespace` is the cluster's.
@@ -89,7 +89,7 @@ pub(super) fn check(
 /// The rejection that this module recorded in the status earlier.
 fn last_refusal(status: &TracingTenantStatus) -> Option<(Rejection, String)> {
     let mut conditions = status.conditions.iter();
-    let accepted = conditions.find(|condition| condition.type_ == "Accepted")?;
+    let accepted = conditions.find(|condition| condition.type_ == ConditionType::Accepted.as_str())?;
     let mut ours = [Rejection::Claimed, Rejection::NodesUnseen].into_iter();
     let rejection = ours.find(|rejection| format!("{rejection:?}") == accepted.reason)?;
     Some((rejection, accepted.message.clone()))

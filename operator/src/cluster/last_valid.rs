@@ -4,7 +4,7 @@
 //! The nodes never return to a storage location that they may have left.
 
 use crds::protective::slips;
-use crds::{TracingCluster, TracingClusterSpec};
+use crds::{ConditionType, TracingCluster, TracingClusterSpec};
 use serde_json::json;
 
 use super::locator::Locator;
@@ -15,7 +15,7 @@ use super::{Problem, awaits_copy, location, privacy, ratchet};
 pub struct Hold {
     pub(crate) phase: &'static str,
     /// The condition that is true instead of `Ready`.
-    pub(crate) condition: &'static str,
+    pub(crate) condition: ConditionType,
     pub(crate) reason: &'static str,
     pub(crate) message: String,
     /// Kind and name of the objects that a Job has from the written spec. They are neither written nor pruned.
@@ -25,7 +25,7 @@ pub struct Hold {
 impl Hold {
     pub(crate) fn new(
         phase: &'static str,
-        condition: &'static str,
+        condition: ConditionType,
         reason: &'static str,
         message: impl Into<String>,
     ) -> Self {
@@ -41,7 +41,7 @@ impl Hold {
     pub(crate) fn invalid(problems: &[Problem]) -> Self {
         let text: Vec<String> = problems.iter().map(Problem::to_string).collect();
         let reason = problems.first().map_or("ConfigInvalid", Problem::reason);
-        Self::new("Invalid", "Stalled", reason, text.join("; "))
+        Self::new("Invalid", ConditionType::Stalled, reason, text.join("; "))
     }
 }
 

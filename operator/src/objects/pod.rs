@@ -16,6 +16,7 @@ use k8s_openapi::api::core::v1::{
     VolumeProjection,
 };
 use kube::core::ObjectMeta;
+use settings::Period;
 
 use super::bucket_access::{self, BucketAccess};
 use super::overlay::{self, Ignored};
@@ -31,9 +32,10 @@ use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
 use crate::cluster::{BACKUP_CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_FILES, REDACT_KEY, TLS, ports};
 use crate::names;
 
-/// Termination grace period, in which a node transfers its leaderships and finishes its in-flight requests and log
-/// writes.
+/// Termination grace period, in which a node finishes its requests, flushes if it has to, and transfers its leaderships.
 const GRACE_SECONDS: i64 = 300;
+/// The nodes' `flush.stop_timeout`: the grace period without the preStop delay, and without the time to drain requests and close.
+pub(crate) const STOP_TIMEOUT: Period = Period::secs(GRACE_SECONDS.cast_unsigned() - 30);
 /// The preStop delay, in which Services and load balancers drop a terminating pod.
 const PRE_STOP_SECONDS: i64 = 5;
 /// Failure threshold of the startup probe, two seconds apart: the time for replaying the log.
@@ -74,6 +76,16 @@ pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -
 pub(crate) fn pod_spec(cluster: &Cluster, group: &Group) -> PodSpec {
     let (template, ..) = template(cluster, group, &ObjectInputs::default());
     template.spec.unwrap_or_default()
+}
+
+/// The grace period of a planned restart, which keeps the volume and so needs no flush: the time to drain requests, to close, and
+/// to be scraped once more.
+pub(crate) fn restart_grace_seconds(cluster: &Cluster) -> u32 {
+    const CLOSE_SECONDS: u64 = 20;
+    let settings = &cluster.settings;
+    let waits = settings.listen.shutdown_grace.duration() + settings.span_metrics.interval.duration();
+    let seconds = PRE_STOP_SECONDS.cast_unsigned() + waits.as_secs() + CLOSE_SECONDS;
+    u32::try_from(seconds.min(GRACE_SECONDS.cast_unsigned())).unwrap_or(u32::MAX)
 }
 
 /// The file with the public keys for ServiceAccount tokens. It is in the settings' ConfigMap, so a change restarts no

@@ -32,7 +32,7 @@ pub struct TokenSecrets {
     pub ledger: Ledger,
     /// The Secret with the ledger.
     pub stored: Option<Secret>,
-    /// The grants' Secrets, by `namespace/name`.
+    /// The grants' Secrets, including those for SDKs, by `namespace/name`.
     pub secrets: BTreeMap<String, Secret>,
 }
 
@@ -104,11 +104,12 @@ pub(super) async fn read_secrets(
     let secret_id = |secret: &Secret| format!("{}/{}", secret.namespace().unwrap_or_default(), secret.name_any());
     let list = list.into_iter().flat_map(|list| list.items);
     let mut found: BTreeMap<String, Secret> = list.map(|secret| (secret_id(&secret), secret)).collect();
-    let others: Vec<(String, String)> = grants
-        .iter()
-        .filter(|grant| !found.contains_key(&grant.secret_id()))
-        .map(|grant| (grant.namespace.clone(), grant.secret.clone()))
-        .collect();
+    let mut others = Vec::new();
+    for grant in grants {
+        let names = grant.sdk_secret().into_iter().chain([grant.secret.clone()]);
+        let unlisted = names.filter(|name| !found.contains_key(&format!("{}/{name}", grant.namespace)));
+        others.extend(unlisted.map(|name| (grant.namespace.clone(), name)));
+    }
     let reads = others.into_iter().map(|(namespace, name)| {
         let secrets = Api::<Secret>::namespaced(client.clone(), &namespace);
         async move { secrets.get_opt(&name).await }

@@ -13,7 +13,7 @@ use settings::AccessSettings;
 
 use crate::admin::AccessView;
 use crate::cluster::Cluster;
-use crate::ledger::{ExistingSecret, Ledger, METRICS, OPERATOR, TokenProblem, WRITE, grants};
+use crate::ledger::{ExistingSecret, Grant, Ledger, METRICS, OPERATOR, TokenProblem, WRITE, grants};
 use crate::objects::token::{self, SecretData};
 use crate::observe::state::Observed;
 use crate::plan::jwt;
@@ -49,8 +49,8 @@ pub struct AccessPlan {
     pub settings: AccessSettings,
     /// Published tokens, by `namespace/name` of their Secrets.
     pub tokens: BTreeMap<String, Token>,
-    /// The Secret with the cluster's write token, as the namespaces of senders get it.
-    pub for_senders: Option<SecretData>,
+    /// The Secrets with the cluster's write token by name, as the namespaces of senders get them.
+    pub for_senders: BTreeMap<String, SecretData>,
     /// The state before this plan is applied.
     pub state: AccessState,
     /// The Secrets to write; `None` if no tokens are required.
@@ -120,6 +120,9 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
         ..AccessState::default()
     };
     state.count(&ledger);
+    let for_sdks = sdk_secrets(cluster, observed, &grants, &mut state.problems, |secret_id| {
+        ledger.token_for_secret(secret_id, is_in_force)
+    });
     let published = grants.iter().filter_map(|grant| {
         let secret_id = grant.secret_id();
         let (ExistingSecret::Own(Some(token)) | ExistingSecret::Foreign(Some(token))) = found.get(&secret_id)? else {
@@ -149,21 +152,58 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
         (Some(grant), Some(ExistingSecret::Own(Some(token)) | ExistingSecret::Foreign(Some(token))))
             if !state.problems.contains_key(&write_id) =>
         {
-            Some(token::data(cluster, grant, token, ca.as_ref()))
+            let for_sdks = grant
+                .sdk_secret()
+                .map(|name| (name, token::sdk_data(cluster, token, ca.as_ref())));
+            let with_token = (grant.secret.clone(), token::data(cluster, grant, token, ca.as_ref()));
+            for_sdks.into_iter().chain([with_token]).collect()
         }
-        _ => None,
+        _ => BTreeMap::new(),
     };
     AccessPlan {
         for_senders,
         tokens: published.collect(),
         writes: Some(TokenWrites {
-            secrets: secrets.collect(),
+            secrets: secrets.chain(for_sdks).collect(),
             ledger,
             is_in_force,
         }),
         state,
         settings,
     }
+}
+
+/// The Secrets for SDKs by `namespace/name`, with the token that `token_of` gives each grant's Secret. A foreign Secret under such
+/// a name is left alone, and added to `problems`.
+fn sdk_secrets<'a>(
+    cluster: &Cluster,
+    observed: &Observed,
+    grants: &[Grant],
+    problems: &mut BTreeMap<String, TokenProblem>,
+    token_of: impl Fn(&str) -> Option<&'a Token>,
+) -> BTreeMap<String, Secret> {
+    let ca = observed.client_ca();
+    let of_grants = BTreeSet::from_iter(grants.iter().map(Grant::secret_id));
+    let mut secrets = BTreeMap::new();
+    for grant in grants {
+        let secret_id = grant.secret_id();
+        let token = token_of(&secret_id).filter(|_| !problems.contains_key(&secret_id));
+        let (Some(name), Some(token)) = (grant.sdk_secret(), token) else {
+            continue;
+        };
+        let sdk_id = format!("{}/{name}", grant.namespace);
+        // A grant may have the same name, and keeps its Secret.
+        if of_grants.contains(&sdk_id) {
+            continue;
+        }
+        let existing = observed.token_secrets.secrets.get(&sdk_id);
+        if existing.is_some_and(|secret| !token::is_sdk_secret(cluster, grant, secret)) {
+            problems.insert(sdk_id, TokenProblem::NotOurs);
+        } else {
+            secrets.insert(sdk_id, token::sdk_secret(cluster, grant, name, token, ca.as_ref()));
+        }
+    }
+    secrets
 }
 
 /// The mode for the nodes' settings. An open cluster passes through `Observe`; one that is new, or protected already, does not.

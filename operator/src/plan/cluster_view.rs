@@ -113,6 +113,8 @@ impl<'a> ClusterView<'a> {
                     "the operator has no certificate to ask the nodes with: create Secret {secret} with tls.crt, tls.key and \
                      ca.crt, or revert spec.tls"
                 )
+            } else if self.was_standalone() {
+                "the node cannot be asked until it has restarted as the first member of a ring: wait".to_owned()
             } else if self.observed.is_distrusted {
                 format!(
                     "the nodes and the operator do not trust each other's certificates, as after a change of the CA. Nodes load a \
@@ -130,7 +132,8 @@ impl<'a> ClusterView<'a> {
         let leader = view.members.iter().find(|member| Some(member.raft_id) == view.leader)?;
         (!nodes.contains_key(&leader.pod)).then(|| {
             format!(
-                "{} is the leader according to other nodes, and does not answer the operator",
+                "{} is the leader according to other nodes, and does not answer the operator: look at its log, and at NetworkPolicies \
+                 between them",
                 leader.pod
             )
         })

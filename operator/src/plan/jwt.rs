@@ -58,7 +58,10 @@ pub enum AccessProblem {
         TENANTS_BYTES_MAX >> 10
     )]
     TooMany,
-    #[error("nodes do not ask clients for certificates yet: condition ClientTlsReady says why")]
+    #[error(
+        "nodes do not ask clients for certificates yet: create the ConfigMap that spec.clientTls.clientCaRef of the TracingCluster \
+         names, and wait for the restart"
+    )]
     CertificatesNotAsked,
 }
 

@@ -106,7 +106,7 @@ fn without_ring(view: &ClusterView<'_>) -> Due {
     }
     let message = format!(
         "the ring has no majority, and the volumes of {gone:?} are lost: bring back enough of them. If they are gone for good, the cluster can be rebuilt from its bucket, without the unflushed spans on the other volumes (keep a copy of one for \
-             `vivace salvage`): kubectl delete pvc,pod -l {}={},{}={}, and then follow this condition",
+             `vivace salvage`): kubectl delete pvc,pod -l {}={},{}={}, and then follow the next message here",
         names::CLUSTER,
         view.cluster.name,
         names::COMPONENT,

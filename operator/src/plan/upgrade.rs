@@ -261,7 +261,7 @@ pub(super) fn old_nodes(view: &ClusterView<'_>) -> Option<Stall> {
         true => format!("the nodes of version {old} are stopped, and are too old to be started again: {change}"),
         false => format!(
             "nodes of version {old} are too old for a rolling upgrade, so their settings and pods are not changed. Write \
-             spec.hibernated: true and wait for the condition Hibernated; {change}; then write spec.hibernated: false"
+             spec.hibernated: true and wait until the phase is Hibernated; {change}; then write spec.hibernated: false"
         ),
     };
     Some(Stall {

@@ -1,8 +1,12 @@
 //! `kubectl tracing connect`: prints a client's configuration. It refers to Secrets by name and never shows their
-//! contents. It takes only the key `token` from a Secret, because a user's own Secret has no other.
+//! contents. It takes only the key `token` from a token's Secret, because a user's own Secret has no other. Every configuration
+//! uses TLS, unless the cluster has none.
 
 use anyhow::bail;
 use clap::ValueEnum;
+use crds::cluster::client_tls::ClientTlsMode;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
 use quoting::shell;
 
 use super::session::Session;
@@ -10,6 +14,7 @@ use super::target::{Encryption, Target};
 use crate::ledger::{METRICS, READ, WRITE};
 use crate::names;
 use crate::objects::client_tls::{CA_KEY, CLIENT_FOLDER};
+use crate::objects::token;
 
 /// A kind of client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -28,23 +33,53 @@ pub enum Client {
 
 impl Session {
     pub async fn connect(&self, tenant: &str, client: Client) -> anyhow::Result<String> {
-        let (target, access) = self.target(tenant).await?;
+        let (mut target, access) = self.target(tenant).await?;
         if access.is_open {
             let cluster = target.cluster;
             bail!("{cluster} requires no tokens: `kubectl tracing status {cluster}` shows where spans and queries go");
         }
+        if target.encryption == Encryption::None {
+            target.encryption = self.future_encryption(&target, access.client_tls).await;
+        }
         Ok(text(&target, client))
+    }
+
+    /// The encryption of a target that has no ConfigMap with a CA. A configuration outlasts the start of its cluster, so a CA that
+    /// is still to come counts.
+    async fn future_encryption(&self, target: &Target, mode: Option<ClientTlsMode>) -> Encryption {
+        match mode {
+            Some(ClientTlsMode::Disabled) => Encryption::None,
+            Some(_) => Encryption::Own,
+            None => {
+                // A team that may not read the cluster has the address in its own namespace.
+                let (namespace, name) = target.secret(&names::sdk_settings(WRITE));
+                let secret = Api::<Secret>::namespaced(self.client.clone(), namespace)
+                    .get(&name)
+                    .await;
+                match secret.ok().and_then(|secret| secret.data?.remove(token::ENDPOINT)) {
+                    Some(endpoint) if endpoint.0.starts_with(b"https:") => Encryption::Known,
+                    Some(_) => Encryption::None,
+                    None => Encryption::Own,
+                }
+            }
+        }
     }
 }
 
 /// The configuration snippet for `client`.
 fn text(target: &Target, client: Client) -> String {
-    match client {
+    let snippet = match client {
         Client::Sdk => sdk(target),
         Client::Collector => collector(target),
         Client::Grafana => grafana(target),
         Client::Prometheus => prometheus(target),
         Client::Curl => curl(target),
+    };
+    match target.encryption {
+        Encryption::None => format!(
+            "# The token travels in plain text until the cluster has spec.clientTls.mode: SelfSigned.\n{snippet}"
+        ),
+        Encryption::Known | Encryption::Own => snippet,
     }
 }
 
@@ -65,27 +100,17 @@ fn ingest(target: &Target) -> String {
 }
 
 fn sdk(target: &Target) -> String {
-    let (namespace, secret) = target.secret(WRITE);
-    let (protocol, port) = target
-        .only_grpc
-        .map_or(("http/protobuf", target.otlp_http), |port| ("grpc", port));
+    let (namespace, secret) = target.secret(&names::sdk_settings(WRITE));
     let authority = format!(
-        "      - {{name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: {CLIENT_FOLDER}/{CA_KEY}}}
-    volumeMounts: [{{name: vivace, mountPath: {CLIENT_FOLDER}, readOnly: true}}]
+        "    volumeMounts: [{{name: vivace, mountPath: {CLIENT_FOLDER}, readOnly: true}}]
 volumes:
-  - {{name: vivace, configMap: {{name: {}}}}}
-",
-        target.authority()
+  - {{name: vivace, secret: {{secretName: {secret}}}}}
+"
     );
     format!(
-        "# In the spec of a pod in {namespace}.
+        "# In the spec of a pod in {namespace}. It sends to {scheme}://{host}.
 containers:
-  - env:
-      - {{name: VIVACE_TOKEN, valueFrom: {{secretKeyRef: {{name: {secret}, key: token}}}}}}
-      - {{name: OTEL_EXPORTER_OTLP_HEADERS, value: \"Authorization=Bearer%20$(VIVACE_TOKEN)\"}}
-      - {{name: OTEL_EXPORTER_OTLP_ENDPOINT, value: \"{scheme}://{host}:{port}\"}}
-      - {{name: OTEL_EXPORTER_OTLP_PROTOCOL, value: {protocol}}}
-      - {{name: OTEL_DOTNET_EXPERIMENTAL_OTLP_RETRY, value: in_memory}}
+  - envFrom: [{{secretRef: {{name: {secret}}}}}]
 {authority}",
         scheme = target.scheme(),
         host = target.hosts.ingest,
@@ -236,7 +261,6 @@ kubectl get secret -n {read_in} {read} -o go-template='header = \"Authorization:
 mod tests {
     //! Tests that each client's configuration is valid YAML and refers to the right Secret.
 
-    use crds::cluster::client_tls::ClientTlsMode;
     use serde_json::Value;
 
     use super::*;
@@ -250,7 +274,6 @@ mod tests {
             namespace: namespace.to_owned(),
             hosts: Hosts::of(cluster, namespace, ClientTlsMode::SelfSigned),
             otlp_http: 4318,
-            only_grpc: None,
             encryption: Encryption::Known,
             tenant: Some(("web".to_owned(), "shop".to_owned())),
         };
@@ -266,12 +289,11 @@ mod tests {
             namespace: "tracing".to_owned(),
             hosts: Hosts::of("main", "tracing", ClientTlsMode::SelfSigned),
             otlp_http: 4318,
-            only_grpc: None,
             encryption,
             tenant: tenant.map(|(namespace, name)| (namespace.to_owned(), name.to_owned())),
         };
         for (client, of_tenant, of_cluster) in [
-            (Client::Sdk, "trt-shop-write", "trc-main-write"),
+            (Client::Sdk, "trt-shop-write-sdk", "trc-main-write-sdk"),
             (Client::Collector, "trt-shop-write", "trc-main-write"),
             (Client::Grafana, "trt-shop-read", "trc-main-read"),
             (Client::Prometheus, "trc-main-metrics", "trc-main-metrics"),
@@ -286,15 +308,11 @@ mod tests {
                 let text = text(&target, client);
                 assert!(text.contains(secret), "{text}");
                 let is_encrypted = target.encryption != Encryption::None;
-                assert!(!text.contains("envFrom"), "{text}");
-                assert_eq!(
-                    text.to_lowercase().contains("configmap"),
-                    target.encryption == Encryption::Own,
-                    "{text}"
-                );
                 let uses_https = text.contains("https:") || text.contains("scheme: https");
                 assert_eq!(uses_https, is_encrypted);
-                assert_eq!(text.contains("ca.crt"), target.encryption == Encryption::Own, "{text}");
+                assert_eq!(text.contains("plain text"), !is_encrypted);
+                let mounts_ca = text.contains(if client == Client::Sdk { CLIENT_FOLDER } else { CA_KEY });
+                assert_eq!(mounts_ca, target.encryption == Encryption::Own, "{text}");
                 if client != Client::Curl {
                     for document in text.split("---\n") {
                         let parsed: Value = serde_saphyr::from_str(document).unwrap();

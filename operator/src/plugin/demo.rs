@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use crds::TracingCluster;
+use crds::{ConditionType, TracingCluster};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kube::api::{ListParams, LogParams, PostParams};
@@ -91,7 +91,10 @@ async fn wait_until_ready(clusters: &Api<TracingCluster>, name: &str) -> anyhow:
     let (began, mut printed) = (Instant::now(), String::new());
     loop {
         let conditions = clusters.get(name).await?.status.unwrap_or_default().conditions;
-        let reason = match conditions.into_iter().find(|condition| condition.type_ == "Ready") {
+        let reason = match conditions
+            .into_iter()
+            .find(|condition| condition.type_ == ConditionType::Ready.as_str())
+        {
             Some(ready) if ready.status == "True" => return Ok(()),
             Some(ready) => ready.message,
             None => "the operator has not seen it yet; do its pods run?".to_owned(),
@@ -176,7 +179,6 @@ mod tests {
     #[test]
     fn the_job_has_the_nodes_image_and_the_tenants_token_and_authority() {
         let target = Target {
-            only_grpc: None,
             cluster: "main".to_owned(),
             namespace: "tracing".to_owned(),
             hosts: Hosts::of("main", "tracing", ClientTlsMode::SelfSigned),
@@ -189,6 +191,7 @@ mod tests {
             tenant_id: Some("shop-1".to_owned()),
             authority: None,
             is_open: false,
+            client_tls: None,
         };
         let node = serde_json::from_value(json!({"containers": [{"name": "node", "image": "vivace:9"}]})).unwrap();
         let job: Job = serde_json::from_value(job(&target, &access, &node, "payment=slow-pod")).unwrap();

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crds::TracingCluster;
+use crds::{ConditionType, TracingCluster};
 use settings::FlushSettings;
 use tokio::time::{Instant, sleep};
 
@@ -27,7 +27,7 @@ pub(super) fn obstacle(cluster: &TracingCluster) -> Option<String> {
     if cluster.spec.hibernated {
         return Some("it is hibernated".to_owned());
     }
-    not_true(cluster, "Available").or_else(|| not_true(cluster, "StorageReady"))
+    not_true(cluster, ConditionType::Available).or_else(|| not_true(cluster, ConditionType::StorageReady))
 }
 
 /// Waits for [`duration`], reading the cluster with `get`. Returns why spans may still be unflushed, or `None`.
@@ -45,7 +45,7 @@ pub(super) async fn wait(
         if let Some(obstacle) = obstacle(&current) {
             return Ok(Some(obstacle));
         }
-        not_ready = not_ready.or_else(|| not_true(&current, "Ready"));
+        not_ready = not_ready.or_else(|| not_true(&current, ConditionType::Ready));
         if Instant::now() >= end {
             return Ok(not_ready);
         }
@@ -68,9 +68,9 @@ pub(super) fn summary(source: &str, problem: Option<&str>) -> String {
 }
 
 /// Describes a condition unless it is true.
-fn not_true(cluster: &TracingCluster, kind: &str) -> Option<String> {
+fn not_true(cluster: &TracingCluster, kind: ConditionType) -> Option<String> {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    let Some(condition) = conditions.find(|condition| condition.type_ == kind) else {
+    let Some(condition) = conditions.find(|condition| condition.type_ == kind.as_str()) else {
         return Some(format!("it has no condition {kind}"));
     };
     (condition.status != "True").then(|| format!("its condition {kind} is {} ({})", condition.status, condition.reason))

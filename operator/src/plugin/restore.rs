@@ -1,7 +1,7 @@
 //! `kubectl tracing restore`: rebuilds a cluster from its bucket, or creates a second one from copies of its blocks.
 
 use anyhow::bail;
-use crds::TracingCluster;
+use crds::{ConditionType, TracingCluster};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
@@ -16,7 +16,7 @@ impl Session {
     pub async fn restore(&self, name: &str, without_root: bool, force: bool) -> anyhow::Result<String> {
         let cluster = self.get(name).await?;
         let status = cluster.status.clone().unwrap_or_default();
-        let stalled = status.conditions.iter().find(|condition| condition.type_ == "Stalled");
+        let stalled = ConditionType::Stalled.find(&status.conditions);
         let reason = stalled.map_or("", |stalled| stalled.reason.as_str());
         if let Some(stalled) = stalled.filter(|_| reason == "PrefixInUse" && !force) {
             bail!("{}", stalled.message);

@@ -1,7 +1,8 @@
 //! `kubectl tracing status`, `ring` and `tenants`: renders statuses as tables.
 
 use crds::cluster::status::TracingClusterStatus;
-use crds::{TracingCluster, TracingTenant};
+use crds::{ConditionType, TracingCluster, TracingTenant};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use serde_json::json;
 
@@ -76,13 +77,10 @@ fn status(cluster: &TracingCluster) -> String {
         facts.push(fact("Queries", or_dash(endpoints.query.clone())));
     }
     let mut conditions = status.conditions.clone();
-    // These conditions are present only while true; any other condition is a problem when
-    // False.
-    let is_problem = |kind: &str, is_true: bool| {
-        let of_operations = ["Reconciling", "Stalled", "Paused", "Hibernated", "ScalingLimited"];
-        is_true == (of_operations.contains(&kind) || ["SpecIneffective", "RetentionShortened"].contains(&kind))
+    let is_problem = |condition: &Condition| {
+        (condition.status == "True") == ConditionType::of(condition).is_some_and(ConditionType::is_abnormal_when_true)
     };
-    conditions.sort_by_key(|condition| !is_problem(&condition.type_, condition.status == "True"));
+    conditions.sort_by_key(|condition| !is_problem(condition));
     let header = ["CONDITION", "STATUS", "REASON", "MESSAGE"];
     let mut rows = vec![header.map(str::to_owned)];
     for condition in conditions {
@@ -166,7 +164,7 @@ fn tenants(tenants: &[TracingTenant]) -> String {
     let mut rows = vec![header.map(str::to_owned)];
     rows.extend(tenants.iter().map(|tenant| {
         let status = tenant.status.clone().unwrap_or_default();
-        let ready = status.conditions.iter().find(|condition| condition.type_ == "Ready");
+        let ready = ConditionType::Ready.find(&status.conditions);
         let effective = status.effective.unwrap_or_default();
         [
             tenant.namespace().unwrap_or_default(),

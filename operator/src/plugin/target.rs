@@ -36,8 +36,6 @@ pub(super) struct Target {
     pub(super) hosts: Hosts,
     /// Port of OTLP over HTTP.
     pub(super) otlp_http: i32,
-    /// Port of OTLP over gRPC, if the Services offer only that.
-    pub(super) only_grpc: Option<i32>,
     pub(super) encryption: Encryption,
     /// Namespace and name of the TracingTenant; `None` for a single-tenant cluster.
     pub(super) tenant: Option<(String, String)>,
@@ -53,6 +51,8 @@ pub(super) struct QueryAccess {
     pub(super) authority: Option<String>,
     /// Whether the cluster is known to require no token.
     pub(super) is_open: bool,
+    /// `None` if the caller may not read the cluster.
+    pub(super) client_tls: Option<ClientTlsMode>,
 }
 
 impl Target {
@@ -135,6 +135,7 @@ impl Session {
             tenant_id: of_tenant.map(tenant_id),
             authority: authority.and_then(|authority| authority.data?.remove(CA_KEY)),
             is_open,
+            client_tls: mode,
         };
         let otlp = spec.map(|spec| spec.receivers.otlp).unwrap_or_default();
         let target = Target {
@@ -143,7 +144,6 @@ impl Session {
             cluster: cluster.to_owned(),
             namespace,
             otlp_http: otlp.http.port,
-            only_grpc: (!otlp.http.enabled).then_some(otlp.grpc.port),
             tenant: of_tenant.map(|_| (self.namespace.clone(), name.to_owned())),
         };
         Ok((target, access))

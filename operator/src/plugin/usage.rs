@@ -3,7 +3,7 @@
 use ::usage::{Budget, BudgetState, ClusterUsage, Received, Report, TenantUsage, Totals};
 use crds::cluster::security::AuthMode;
 use crds::cluster::status::Usage;
-use crds::{Size, TracingCluster, TracingTenant};
+use crds::{ConditionType, Size, TracingCluster, TracingTenant};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Api, Client};
 
@@ -62,7 +62,7 @@ fn count(number: Option<i64>) -> u64 {
 }
 
 fn totals(usage: &Usage, max_bytes: Option<&Size>, conditions: &[Condition]) -> Totals {
-    let condition = conditions.iter().find(|condition| condition.type_ == "BudgetEnforced");
+    let condition = ConditionType::BudgetEnforced.find(conditions);
     let budget = max_bytes.and_then(|size| size.bytes().ok()).map(|max_bytes| Budget {
         max_bytes,
         state: match condition.map(|condition| condition.reason.as_str()) {

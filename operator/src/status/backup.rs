@@ -2,6 +2,7 @@
 //! ages, and so is the state of the restore.
 
 use admin_protocol::{RestoreState, RestoreView};
+use crds::ConditionType;
 use crds::cluster::status::BackupStatus;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -11,7 +12,6 @@ use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 
 const BACKED_UP: &str = "BackedUp";
-pub(super) const RESTORED: &str = "Restored";
 
 pub(super) fn update(
     conditions: &mut Conditions<'_>,
@@ -22,7 +22,7 @@ pub(super) fn update(
     let restore = observed.nodes.values().find_map(|node| node.restore.as_ref());
     match restore {
         Some(restore) => set_restored(conditions, cluster, restore),
-        None => conditions.keep(RESTORED),
+        None => conditions.keep(ConditionType::Restored),
     }
     cluster.spec.backup.as_ref()?;
     let report = observed.nodes.values().find_map(|node| node.backup.as_ref());
@@ -56,7 +56,7 @@ pub(super) fn update(
         ),
         _ => (BACKED_UP, "the newest snapshot is within spec.backup.maxAge"),
     };
-    conditions.set(BACKED_UP, reason == BACKED_UP, reason, message);
+    conditions.set(ConditionType::BackedUp, reason == BACKED_UP, reason, message);
     Some(status)
 }
 
@@ -64,10 +64,20 @@ fn set_restored(conditions: &mut Conditions<'_>, cluster: &Cluster, restore: &Re
     let named = cluster.spec.backup.as_ref().and_then(|backup| backup.restore.as_ref());
     // Nodes read spec.backup.restore only when they start.
     if restore.state == RestoreState::OlderSnapshot && named == restore.snapshot.as_ref() {
-        return conditions.set(RESTORED, true, RESTORED, "every block of spec.backup.restore is copied");
+        return conditions.set(
+            ConditionType::Restored,
+            true,
+            "Restored",
+            "every block of spec.backup.restore is copied",
+        );
     }
     let is_restored = restore.state == RestoreState::Restored;
-    conditions.set(RESTORED, is_restored, &format!("{:?}", restore.state), &restore.message);
+    conditions.set(
+        ConditionType::Restored,
+        is_restored,
+        &format!("{:?}", restore.state),
+        &restore.message,
+    );
 }
 
 /// Rounded down, so that 100 means all.

@@ -1,12 +1,14 @@
 //! Status conditions with their reasons and remedies. Pure.
 //!
 //! Owns [`Conditions`], which enforces the Kubernetes conventions for conditions. Every condition describes observed
-//! state, never desired state.
+//! state, never desired state. Each message can be read alone, and a feature that is not in use has no condition.
 
 use access::access_condition;
 use certificates::certificates_condition;
 use client_tls::client_tls_condition;
+use crds::ConditionType;
 use crds::cluster::autoscaling::AutoscalingMode;
+use crds::cluster::security::AuthMode;
 use health::Health;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -41,8 +43,6 @@ const MESSAGE_MAX: usize = 1_000;
 /// The condition reason if the nodes that could report the state have not responded.
 pub(super) const UNSEEN: &str = "NodesUnseen";
 
-pub(super) const SPEC_INEFFECTIVE: &str = "SpecIneffective";
-
 /// Builds the conditions of one object.
 #[derive(Debug)]
 pub struct Conditions<'a> {
@@ -63,15 +63,15 @@ impl<'a> Conditions<'a> {
     }
 
     /// Sets a condition. Its transition time is kept if its status is unchanged.
-    pub fn set(&mut self, kind: &str, is_true: bool, reason: &str, message: impl Into<String>) {
+    pub fn set(&mut self, kind: ConditionType, is_true: bool, reason: &str, message: impl Into<String>) {
         self.put(kind, if is_true { "True" } else { "False" }, reason, message.into());
     }
 
-    pub fn set_unknown(&mut self, kind: &str, reason: &str, message: impl Into<String>) {
+    pub fn set_unknown(&mut self, kind: ConditionType, reason: &str, message: impl Into<String>) {
         self.put(kind, "Unknown", reason, message.into());
     }
 
-    pub(super) fn set_delivery(&mut self, kind: &str, delivery: &Delivery) {
+    pub(super) fn set_delivery(&mut self, kind: ConditionType, delivery: &Delivery) {
         match delivery {
             Delivery::Confirmed(message) => self.set(kind, true, "Synced", message),
             Delivery::Pending(message) => self.set_unknown(kind, "Unconfirmed", message),
@@ -79,80 +79,47 @@ impl<'a> Conditions<'a> {
         }
     }
 
-    fn put(&mut self, kind: &str, status: &str, reason: &str, message: String) {
-        let same = self.before.iter().find(|old| old.type_ == kind && old.status == status);
+    fn put(&mut self, kind: ConditionType, status: &str, reason: &str, message: String) {
+        let same = kind.find(self.before).filter(|old| old.status == status);
         self.list.push(Condition {
-            type_: kind.to_owned(),
+            type_: kind.to_string(),
             status: status.to_owned(),
             reason: reason.to_owned(),
-            message: message.chars().take(MESSAGE_MAX).collect(),
+            message: shortened(message),
             observed_generation: self.generation,
             last_transition_time: same.map_or(Time(self.now), |old| old.last_transition_time.clone()),
         });
     }
 
     /// Carries a previous condition over, if there is one.
-    pub fn keep(&mut self, kind: &str) {
-        let former = self.before.iter().find(|old| old.type_ == kind);
-        let former = former.map(|former| Self::in_full(self.before, former));
-        self.list.extend(former);
+    pub fn keep(&mut self, kind: ConditionType) {
+        self.list.extend(kind.find(self.before).cloned());
     }
 
     /// Carries over the conditions of `from` that were not set in this run, except `left_out`.
-    pub(super) fn keep_others(&mut self, from: &[Condition], left_out: &[&str]) {
-        let is_set = |old: &Condition| self.list.iter().any(|new| new.type_ == old.type_);
-        let others = from
-            .iter()
-            .filter(|old| !is_set(old) && !left_out.contains(&old.type_.as_str()));
-        let others: Vec<Condition> = others.map(|old| Self::in_full(from, old)).collect();
-        self.list.extend(others);
-    }
-
-    /// A previous condition with its message resolved, because the condition that it refers to may be gone now.
-    fn in_full(all: &[Condition], former: &Condition) -> Condition {
-        Condition {
-            message: text_of(all, former).to_owned(),
-            ..former.clone()
-        }
-    }
-
-    /// Deduplicates messages: the most specific condition keeps the text, and the others refer to it.
-    pub fn finish(mut self) -> Vec<Condition> {
-        let original = self.list.clone();
-        for condition in &mut self.list {
-            let same = original
-                .iter()
-                .filter(|other| other.message == condition.message && !other.message.is_empty());
-            // The first one of the highest rank.
-            let holder = same.rev().max_by_key(|other| rank(&other.type_));
-            if let Some(holder) = holder.filter(|holder| holder.type_ != condition.type_) {
-                condition.message = format!("{SEE}{}", holder.type_);
+    pub(super) fn keep_others(&mut self, from: &[Condition], left_out: &[ConditionType]) {
+        for old in from {
+            let is_kept = |kind: ConditionType| kind.find(&self.list).is_none() && !left_out.contains(&kind);
+            if ConditionType::of(old).is_some_and(is_kept) {
+                self.list.push(old.clone());
             }
         }
+    }
+
+    pub fn finish(self) -> Vec<Condition> {
         self.list
     }
 }
 
-/// Prefix of a message that refers to another condition.
-const SEE: &str = "see condition ";
-
-/// The precedence of a condition for keeping a shared message. Tools that wait for readiness show the message of
-/// Stalled or Reconciling.
-fn rank(kind: &str) -> u8 {
-    match kind {
-        "Available" | "Bootstrapped" => 0,
-        "Ready" => 1,
-        "Reconciling" => 2,
-        "Stalled" => 4,
-        _ => 3,
+/// Cuts the middle out of a message that is too long, because the remedy is at its end.
+fn shortened(message: String) -> String {
+    const TAIL: usize = MESSAGE_MAX / 4;
+    let length = message.chars().count();
+    if length <= MESSAGE_MAX {
+        return message;
     }
-}
-
-/// A condition's message, following a reference to another condition.
-pub(super) fn text_of<'a>(conditions: &'a [Condition], condition: &'a Condition) -> &'a str {
-    let holder = condition.message.strip_prefix(SEE);
-    let holder = holder.and_then(|holder| conditions.iter().find(|other| other.type_ == holder));
-    &holder.unwrap_or(condition).message
+    let head = message.chars().take(MESSAGE_MAX - TAIL - 1);
+    head.chain(['…']).chain(message.chars().skip(length - TAIL)).collect()
 }
 
 /// Sets every condition of a cluster, in the order of the status, and returns the phase.
@@ -180,7 +147,7 @@ pub(super) fn conditions_of(
     health.set_stalled_or_reconciling(conditions);
     paused_condition(conditions, cluster);
     health.set_bootstrapped(conditions);
-    raft_conditions(conditions, view);
+    raft_conditions(conditions, view, decision);
     placement::conditions(conditions, view);
     health.set_storage_ready(conditions);
     claims_condition(conditions, view);
@@ -210,14 +177,14 @@ pub(super) fn conditions_of(
 pub(super) fn ineffective_condition(conditions: &mut Conditions<'_>, fields: &[Problem]) {
     if !fields.is_empty() {
         let message = Vec::from_iter(fields.iter().map(Problem::to_string)).join("; ");
-        conditions.set(SPEC_INEFFECTIVE, true, "NoEffect", message);
+        conditions.set(ConditionType::SpecIneffective, true, "NoEffect", message);
     }
 }
 
 fn claims_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
     if let Some(pod) = deleted_claims::first(view) {
         conditions.set(
-            "ClaimsIntact",
+            ConditionType::ClaimsIntact,
             false,
             deleted_claims::REASON,
             deleted_claims::message(view, pod),
@@ -225,11 +192,11 @@ fn claims_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
     }
 }
 
-fn paused_condition(conditions: &mut Conditions<'_>, cluster: &Cluster) {
+pub(super) fn paused_condition(conditions: &mut Conditions<'_>, cluster: &Cluster) {
     if cluster.is_paused() {
         let message =
             "nothing is changed until spec.paused is false and the annotation tracing.vivace.dev/paused is gone";
-        conditions.set("Paused", true, "Asked", message);
+        conditions.set(ConditionType::Paused, true, "Asked", message);
     }
 }
 
@@ -237,13 +204,13 @@ fn autoscaling_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>
     let mode = view.cluster.spec.autoscaling.mode;
     if mode != AutoscalingMode::Disabled {
         let message = format!("{} nodes are wanted", view.replicas);
-        conditions.set("AutoscalingActive", true, &format!("{mode:?}"), message);
+        conditions.set(ConditionType::AutoscalingActive, true, &format!("{mode:?}"), message);
     }
     if let Some(scaling) = &view.scaling
         && let Some(limit) = scaling.limit
     {
         conditions.set(
-            "ScalingLimited",
+            ConditionType::ScalingLimited,
             true,
             limit,
             scaling.status.reason.clone().unwrap_or_default(),
@@ -267,7 +234,12 @@ fn secrets_condition(conditions: &mut Conditions<'_>, observed: &Observed) {
             keys => format!("create Secret {name} of spec.{field}, with {keys}"),
         }
     });
-    conditions.set("SecretsReady", false, reason, Vec::from_iter(remedies).join("; "));
+    conditions.set(
+        ConditionType::SecretsReady,
+        false,
+        reason,
+        Vec::from_iter(remedies).join("; "),
+    );
 }
 
 fn redaction_key_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
@@ -275,7 +247,7 @@ fn redaction_key_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, o
         && observed.lookups.is_redact_key_missing
     {
         let message = format!("no value can be hashed: create Secret {name} with the key `key`");
-        conditions.set("RedactionKeyReady", false, "SecretNotFound", message);
+        conditions.set(ConditionType::RedactionKeyReady, false, "SecretNotFound", message);
     }
 }
 
@@ -283,28 +255,42 @@ fn config_condition(conditions: &mut Conditions<'_>, cluster: &Cluster) {
     if cluster.is_overridden {
         let message = "spec.config is merged over the operator's settings, and status.effective has the result; remove it when \
                        the field you need exists";
-        conditions.set("ConfigOverridden", true, "Overlay", message);
+        conditions.set(ConditionType::ConfigOverridden, true, "Overlay", message);
     }
+}
+
+pub(super) fn uses_tenants(cluster: &Cluster) -> bool {
+    cluster.spec.auth.mode == AuthMode::Header || !cluster.tenants.verdicts.is_empty()
 }
 
 fn tenants_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
     let (have, of) = synced(cluster, observed);
-    let rejected = cluster.tenants.verdicts.iter().find(|verdict| verdict.outcome.is_err());
+    let rejected = cluster
+        .tenants
+        .verdicts
+        .iter()
+        .find_map(|verdict| Some((verdict, verdict.outcome.as_ref().err()?)));
+    let with_limits = observed.nodes.values().filter(|node| node.limits.is_some()).count();
     match rejected {
+        // Without tenants, the condition only reports running nodes that lack a change of the limits.
+        _ if !uses_tenants(cluster) && have == with_limits => {}
         _ if of == 0 || have < of => {
             conditions.set(
-                "TenantsSynced",
+                ConditionType::TenantsSynced,
                 false,
                 "Pushing",
                 format!("{have} of {of} nodes have the current limits"),
             );
         }
-        Some(verdict) => {
-            let message = format!("{}/{} was refused: see its conditions", verdict.namespace, verdict.name);
-            conditions.set("TenantsSynced", false, "TenantRejected", message);
+        Some((verdict, (_, cause))) => {
+            let message = format!(
+                "TracingTenant {}/{} was refused: {cause}",
+                verdict.namespace, verdict.name
+            );
+            conditions.set(ConditionType::TenantsSynced, false, "TenantRejected", message);
         }
         None => conditions.set(
-            "TenantsSynced",
+            ConditionType::TenantsSynced,
             true,
             "Synced",
             format!("{of} nodes have every tenant's limits"),

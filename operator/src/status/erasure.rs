@@ -3,12 +3,12 @@
 //! The condition is absent without `erase` queries. It is true only if every node has the current limits and reports
 //! nothing pending, and one node has checked the bucket. Earlier observations are not used.
 
+use crds::ConditionType;
+
 use super::conditions::UNSEEN;
 use super::{Conditions, synced};
 use crate::cluster::Cluster;
 use crate::observe::state::Observed;
-
-pub(super) const ERASED: &str = "Erased";
 
 /// Sets the condition for one tenant or, with `None`, for the whole cluster.
 pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed, tenant: Option<&str>) {
@@ -19,9 +19,9 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
         return;
     }
     match pending(cluster, observed, tenant) {
-        Some((reason, message)) => conditions.set(ERASED, false, reason, message),
+        Some((reason, message)) => conditions.set(ConditionType::Erased, false, reason, message),
         None => conditions.set(
-            ERASED,
+            ConditionType::Erased,
             true,
             "Erased",
             "no object and no log holds a trace that erase finds",

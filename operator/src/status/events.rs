@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use crds::cluster::redaction::RedactRule;
 use crds::cluster::status::{Operation, OperationKind};
-use crds::{TracingClusterSpec, TracingClusterStatus, TracingTenantStatus};
+use crds::{ConditionType, TracingClusterSpec, TracingClusterStatus, TracingTenantStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use crate::status::backup::RESTORED;
 use crate::status::by_type;
-use crate::status::conditions::access::{OPEN_TO_OUTSIDE, SPEC_OUTDATED};
-use crate::status::conditions::retention::RETENTION_SHORTENED;
-use crate::status::conditions::{SPEC_INEFFECTIVE, UNSEEN, text_of};
+use crate::status::conditions::UNSEEN;
+use crate::status::conditions::access::OPEN_TO_OUTSIDE;
 
 /// An event to publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -187,59 +186,55 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
     if before.applied_spec != after.applied_spec {
         reported.extend(redaction_removed(&applied_rules(before), &applied_rules(after)));
     }
-    let (old, new) = (by_type(&before.conditions), by_type(&after.conditions));
-    for (kind, condition) in &new {
-        let former = old.get(kind);
-        let is_changed =
-            former.is_none_or(|former| former.status != condition.status || former.reason != condition.reason);
-        if !is_changed {
-            continue;
-        }
-        let is_true = condition.status == "True";
-        let (is_false, reason) = (condition.status == "False", condition.reason.as_str());
-        let (is_warning, reason, action) = match *kind {
-            "Stalled" if is_true => (true, reason, "Plan"),
-            "ObjectsRefused" if is_true => (true, reason, "Apply"),
-            "Hibernated" | "Paused" if is_true => (false, *kind, "Plan"),
-            "StorageReady" if is_false && reason != "WaitingForNodes" => (true, reason, "Probe"),
-            // Status Unknown (the leader was not reached) is no loss of quorum.
-            "QuorumHealthy" if is_false && former.is_some_and(|former| former.status != "False") => {
-                let reason = if reason == "NoLeader" {
-                    "QuorumLost"
-                } else {
-                    "QuorumAtRisk"
-                };
-                (true, reason, "Observe")
-            }
-            "AccessProtected" if reason == OPEN_TO_OUTSIDE => (true, reason, "Observe"),
-            SPEC_OUTDATED | SPEC_INEFFECTIVE => (true, *kind, "Plan"),
-            RETENTION_SHORTENED => (true, *kind, "Observe"),
-            "GrafanaReady" if is_false => (true, "GrafanaNotReady", "Apply"),
-            "WritesAccepted" | "RetentionMet" | "CopiesApart" | "ClaimsIntact" if is_false => (true, reason, "Observe"),
-            "ScannersReady" if ["NoScanner", "NoCertificate", "PodsNotStarted"].contains(&reason) => {
-                (true, reason, "Observe")
-            }
-            "ScalingLimited" if reason != "SignalsMissing" => (true, reason, "Plan"),
-            RESTORED => (!is_true && reason != "Copying", reason, "Restore"),
-            "Ready" if is_true => (false, "Ready", "Observe"),
-            _ => continue,
-        };
-        reported.push(event(is_warning, reason, action, text_of(&after.conditions, condition)));
-    }
+    let conditions = by_type(&after.conditions).into_values();
+    reported.extend(conditions.filter_map(|condition| of_condition(&before.conditions, condition)));
     reported
+}
+
+/// The event for a condition whose status or reason has changed.
+fn of_condition(before: &[Condition], condition: &Condition) -> Option<NewEvent> {
+    use ConditionType::*;
+    let kind = ConditionType::of(condition)?;
+    let former = kind.find(before);
+    if former.is_some_and(|former| former.status == condition.status && former.reason == condition.reason) {
+        return None;
+    }
+    let is_true = condition.status == "True";
+    let is_false = condition.status == "False";
+    let reason = condition.reason.as_str();
+    // A ring that forms, wakes up or recovers has no quorum to lose.
+    let had_quorum = former.is_some_and(|former| {
+        !["Bootstrapping", "Hibernating", "Hibernated", "NoLeader"].contains(&former.reason.as_str())
+    });
+    let (is_warning, reason, action) = match kind {
+        Stalled if is_true => (true, reason, "Plan"),
+        ObjectsRefused if is_true => (true, reason, "Apply"),
+        Hibernated | Paused if is_true => (false, kind.as_str(), "Plan"),
+        StorageReady if is_false && reason != "WaitingForNodes" => (true, reason, "Probe"),
+        QuorumHealthy if had_quorum && reason == "NoLeader" => (true, "QuorumLost", "Observe"),
+        QuorumHealthy if had_quorum && reason == "VoterDown" => (true, "QuorumAtRisk", "Observe"),
+        AccessProtected if reason == OPEN_TO_OUTSIDE => (true, reason, "Observe"),
+        SpecOutdated | SpecIneffective => (true, kind.as_str(), "Plan"),
+        RetentionShortened => (true, kind.as_str(), "Observe"),
+        GrafanaReady if is_false => (true, "GrafanaNotReady", "Apply"),
+        WritesAccepted | RetentionMet | CopiesApart | ClaimsIntact if is_false => (true, reason, "Observe"),
+        ScannersReady if ["NoScanner", "NoCertificate", "PodsNotStarted"].contains(&reason) => {
+            (true, reason, "Observe")
+        }
+        ScalingLimited if reason != "SignalsMissing" => (true, reason, "Plan"),
+        Restored => (!is_true && reason != "Copying", reason, "Restore"),
+        Ready if is_true => (false, "Ready", "Observe"),
+        _ => return None,
+    };
+    Some(event(is_warning, reason, action, &condition.message))
 }
 
 /// One event when a tenant is rejected, unless it is only waiting for the nodes.
 pub fn of_tenant(before: Option<&TracingTenantStatus>, after: &TracingTenantStatus) -> Option<NewEvent> {
     let refusal = |status: &TracingTenantStatus| {
-        let conditions = by_type(&status.conditions);
-        let accepted = conditions
-            .get("Accepted")
-            .filter(|accepted| accepted.status == "False" && accepted.reason != UNSEEN)?;
-        Some((
-            accepted.reason.clone(),
-            text_of(&status.conditions, accepted).to_owned(),
-        ))
+        let accepted = ConditionType::Accepted.find(&status.conditions);
+        let refused = accepted.filter(|accepted| accepted.status == "False" && accepted.reason != UNSEEN)?;
+        Some((refused.reason.clone(), refused.message.clone()))
     };
     let (reason, message) = refusal(after)?;
     let former = before.and_then(refusal).map(|(reason, _)| reason);
@@ -251,7 +246,7 @@ mod tests {
     //! Tests of the events between two statuses.
 
     use crds::cluster::status::MemberStatus;
-    use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
     use super::*;
     use crate::status::Conditions;
@@ -302,7 +297,7 @@ mod tests {
     fn a_rejected_tenant_gets_one_event() {
         let status = |reason: &str| {
             let mut conditions = Conditions::new(&[], None, jiff::Timestamp::UNIX_EPOCH);
-            conditions.set("Accepted", reason == "Accepted", reason, "why");
+            conditions.set(ConditionType::Accepted, reason == "Accepted", reason, "why");
             TracingTenantStatus {
                 conditions: conditions.finish(),
                 ..TracingTenantStatus::default()

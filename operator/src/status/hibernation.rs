@@ -1,6 +1,9 @@
 //! The status of a hibernated cluster: no faults, and unknown for everything that only nodes report. Pure.
 
+use crds::ConditionType;
+
 use super::Conditions;
+use super::conditions::{paused_condition, uses_tenants};
 use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 use crate::plan::Decision;
@@ -20,22 +23,28 @@ pub(super) fn set_conditions(
     let is_hibernated = observed.pods.is_empty() && observed.scanners.pods.is_empty() && decision.action.is_none();
     let phase = if is_hibernated { "Hibernated" } else { "Hibernating" };
     let message = decision.message.as_str();
-    conditions.set("Ready", false, phase, message);
-    conditions.set("Available", false, phase, message);
-    conditions.set("Hibernated", is_hibernated, phase, message);
+    conditions.set(ConditionType::Ready, false, phase, message);
+    conditions.set(ConditionType::Available, false, phase, message);
+    conditions.set(ConditionType::Hibernated, is_hibernated, phase, message);
     if cluster.is_paused() {
-        conditions.set("Paused", true, "Asked", message);
+        paused_condition(conditions, cluster);
     } else if !is_hibernated {
-        conditions.set("Reconciling", true, phase, message);
+        conditions.set(ConditionType::Reconciling, true, phase, message);
     }
     let saved = &decision.saved;
     if saved.bootstrapped {
         let id = saved.cluster_id.as_deref().unwrap_or_default();
-        conditions.set("Bootstrapped", true, "RingMade", format!("cluster {id}"));
+        conditions.set(ConditionType::Bootstrapped, true, "RingMade", format!("cluster {id}"));
     } else {
-        conditions.set("Bootstrapped", false, phase, message);
+        conditions.set(ConditionType::Bootstrapped, false, phase, message);
     }
-    for kind in ["QuorumHealthy", "ReplicationHealthy", "StorageReady", "TenantsSynced"] {
+    let of_nodes = [
+        (ConditionType::QuorumHealthy, !cluster.is_single),
+        (ConditionType::ReplicationHealthy, !cluster.is_single),
+        (ConditionType::StorageReady, true),
+        (ConditionType::TenantsSynced, uses_tenants(cluster)),
+    ];
+    for (kind, _) in of_nodes.into_iter().filter(|(_, is_in_use)| *is_in_use) {
         conditions.set_unknown(kind, phase, "only nodes report this, and none is running");
     }
     phase

@@ -1,10 +1,11 @@
 //! Whether the links between traces, logs and metrics work in each Grafana: `status.links` and `LinksReady`. Pure.
 //!
 //! A link works if Grafana is seen to have its data source and, for metrics, the series are seen to arrive there. The operator sends
-//! no query to Loki or Prometheus.
+//! no query to Loki or Prometheus. `status.links` has every link, and the condition only those that are in use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crds::ConditionType;
 use crds::cluster::grafana::Correlations;
 use crds::cluster::security::AuthMode;
 use crds::cluster::status::LinkStatus;
@@ -23,7 +24,6 @@ use crate::objects::grafana::json_data::Series;
 use crate::objects::grafana::{Datasource, Target, Way};
 use crate::observe::state::Observed;
 
-const CONDITION: &str = "LinksReady";
 /// The candidates that a message names.
 const CANDIDATES_MAX: usize = 5;
 
@@ -64,7 +64,7 @@ pub(super) fn update(
     before: &[LinkStatus],
 ) -> Vec<LinkStatus> {
     let Some(objects) = objects else {
-        conditions.keep(CONDITION);
+        conditions.keep(ConditionType::LinksReady);
         return before.to_vec();
     };
     // grafana-operator's kinds may be served although Grafana is reached in another way.
@@ -75,6 +75,7 @@ pub(super) fn update(
     let correlations = tenants.map(|verdict| (verdict.tenant_id.as_str(), &verdict.grafana.correlations));
     let correlations = BTreeMap::from_iter(correlations);
     let mut links = Vec::new();
+    let mut in_use = Vec::new();
     for target in objects.grafanas.iter().filter(|target| !is_idle(target)) {
         let judge = Judge {
             cluster,
@@ -83,10 +84,14 @@ pub(super) fn update(
             correlations: &correlations,
             inventory: &target.inventory,
         };
-        let worst = judge.worst_of(target).into_iter();
-        links.extend(worst.map(|finding| finding.into_status(target.way.name(cluster), &target.inventory)));
+        for finding in judge.worst_of(target) {
+            let is_in_use = finding.is_in_use;
+            let link = finding.into_status(target.way.name(cluster), &target.inventory);
+            in_use.extend(is_in_use.then(|| link.clone()));
+            links.push(link);
+        }
     }
-    set_condition(conditions, &links);
+    set_condition(conditions, &in_use);
     links
 }
 
@@ -98,11 +103,17 @@ fn set_condition(conditions: &mut Conditions<'_>, links: &[LinkStatus]) {
         Some(format!("{}: {}{more}", first.name, first.message))
     };
     if let Some(message) = summary("NeedsSetting") {
-        conditions.set(CONDITION, false, "NeedsSetting", message);
+        conditions.set(ConditionType::LinksReady, false, "NeedsSetting", message);
     } else if let Some(message) = summary("Unknown") {
-        conditions.set_unknown(CONDITION, "Unconfirmed", message);
+        conditions.set_unknown(ConditionType::LinksReady, "Unconfirmed", message);
     } else if !links.is_empty() {
-        conditions.set(CONDITION, true, "Linked", "traces, logs and metrics link to each other");
+        let names = BTreeSet::from_iter(links.iter().map(|link| link.name.as_str()));
+        conditions.set(
+            ConditionType::LinksReady,
+            true,
+            "Linked",
+            format!("these links work: {}", Vec::from_iter(names).join(", ")),
+        );
     }
 }
 
@@ -113,15 +124,18 @@ struct Finding<'a> {
     /// The uid of the other data source.
     uid: Option<&'a str>,
     evidence: Delivery,
+    /// Whether the other side of the link exists, or the user has begun to set it up.
+    is_in_use: bool,
 }
 
 impl Finding<'_> {
-    fn rank(&self) -> u8 {
-        match self.evidence {
+    fn rank(&self) -> (bool, u8) {
+        let by_evidence = match self.evidence {
             Failed(_) => 0,
             Pending(_) => 1,
             Confirmed(_) => 2,
-        }
+        };
+        (!self.is_in_use, by_evidence)
     }
 
     fn into_status(self, target: &str, inventory: &Inventory) -> LinkStatus {
@@ -180,7 +194,12 @@ impl<'a> Judge<'a> {
                 .get(link.key)
                 .and_then(|link| link["datasourceUid"].as_str())
         };
+        let is_in_use = |link: &Link| {
+            let has_destination = uid_of(link).is_some() || !self.inventory.candidates(link.kind).is_empty();
+            has_destination && (link.kind == LOKI || series.generator.makes_any())
+        };
         let finding = |name, link: &Link, evidence| Finding {
+            is_in_use: is_in_use(link),
             name,
             tenant: source.tenant.as_deref(),
             uid: uid_of(link),
@@ -213,13 +232,19 @@ impl<'a> Judge<'a> {
             self.exemplar_storage(prometheus)
                 .map_or(link.clone(), |missing| link.min(missing))
         });
+        // Exemplars are off in a default Prometheus, so a user has to opt in.
+        let linked_prometheus = uid_of(&METRICS).and_then(|uid| self.inventory.find(uid));
+        let has_exemplar_links = linked_prometheus.is_some_and(|prometheus| !prometheus.trace_links.is_empty());
         let evidence = |result: Result<Delivery, Delivery>| result.unwrap_or_else(|obstacle| obstacle);
         [
             finding("logs", &LOGS, evidence(logs)),
             finding("metrics", &METRICS, evidence(metrics)),
             finding("serviceGraph", &SERVICE_GRAPH, evidence(graph)),
             finding("logsToTraces", &LOGS, evidence(logs_back)),
-            finding("metricsToTraces", &METRICS, evidence(metrics_back)),
+            Finding {
+                is_in_use: is_in_use(&METRICS) && has_exemplar_links,
+                ..finding("metricsToTraces", &METRICS, evidence(metrics_back))
+            },
         ]
     }
 

@@ -2,6 +2,7 @@
 //!
 //! A failed rollout is a problem of the application, not of the store, so it has no effect on `Ready`.
 
+use crds::ConditionType;
 use crds::cluster::rollouts::{RolloutStatus, RolloutVerdict};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::runtime::events::{Event, EventType, Recorder};
@@ -9,8 +10,6 @@ use kube::runtime::events::{Event, EventType, Recorder};
 use crate::api::publish_event;
 use crate::observe::rollouts::{Subscriber, sort_and_bound};
 use crate::status::Conditions;
-
-const CONDITION: &str = "RolloutsPass";
 
 /// Sets the condition of the resource with this uid if it names `workloads`, and returns its rollouts.
 pub fn report(
@@ -23,7 +22,7 @@ pub fn report(
         if !workloads.is_empty() {
             let message =
                 "name the workloads in each TracingTenant if auth.mode is Header, and otherwise in the TracingCluster";
-            conditions.set_unknown(CONDITION, "WrongResource", message);
+            conditions.set_unknown(ConditionType::RolloutsPass, "WrongResource", message);
         }
         return Vec::new();
     };
@@ -35,17 +34,24 @@ pub fn report(
         )
     });
     match (worst, &subscriber.problem) {
-        (Some((RolloutVerdict::Fail, message)), _) => conditions.set(CONDITION, false, "RolloutDiffers", message),
+        (Some((RolloutVerdict::Fail, message)), _) => {
+            conditions.set(ConditionType::RolloutsPass, false, "RolloutDiffers", message)
+        }
         (_, Some(problem)) => {
             let message = format!("{problem}. Set the chart's value rbac.rollouts to true");
-            conditions.set_unknown(CONDITION, "ReplicaSetsUnreadable", message);
+            conditions.set_unknown(ConditionType::RolloutsPass, "ReplicaSetsUnreadable", message);
         }
         (Some((RolloutVerdict::Inconclusive, message)), _) => {
-            conditions.set_unknown(CONDITION, "Inconclusive", message)
+            conditions.set_unknown(ConditionType::RolloutsPass, "Inconclusive", message)
         }
-        (Some(_), _) => conditions.set(CONDITION, true, "Passed", "every rollout of the last hour has passed"),
+        (Some(_), _) => conditions.set(
+            ConditionType::RolloutsPass,
+            true,
+            "Passed",
+            "every rollout of the last hour has passed",
+        ),
         (None, _) => conditions.set(
-            CONDITION,
+            ConditionType::RolloutsPass,
             true,
             "NoRollouts",
             "no workload was rolled out in the last hour",

@@ -1,5 +1,6 @@
 //! The status of span metrics: whether remote-write receivers accept them, with their error messages. Pure.
 
+use crds::ConditionType;
 use crds::cluster::access::AccessMode;
 use crds::cluster::observability::When;
 use crds::cluster::security::AuthMode;
@@ -15,7 +16,6 @@ use crate::cluster::Cluster;
 use crate::objects::delivery::Delivery;
 use crate::observe::state::Observed;
 
-const CONDITION: &str = "SpanMetricsWritten";
 pub(super) const TENANT_LABEL_REMEDY: &str = "tenants overwrite each other in a receiver that ignores X-Scope-OrgID, as Prometheus does, \
     so write spec.spanMetrics.tenantLabel: tenant";
 /// Granularity of the time of the last write, so that a settled cluster's status does not change.
@@ -35,8 +35,8 @@ fn receivers<'a>(observed: &'a Observed, tenant: Option<&'a str>) -> impl Iterat
 
 /// Whether one tenant's own receivers or, with `None`, the cluster's have accepted series and report no problem.
 pub(super) fn are_written(observed: &Observed, tenant: Option<&str>) -> Result<(), Delivery> {
-    if receivers(observed, tenant).any(|(_, receiver)| receiver.problem.is_some()) {
-        let message = format!("a receiver does not take the series: see condition {CONDITION}");
+    if let Some(problem) = receivers(observed, tenant).find_map(|(_, receiver)| receiver.problem.as_ref()) {
+        let message = format!("a receiver does not take the series: {problem:.300}");
         return Err(Delivery::Failed(message));
     }
     if !receivers(observed, tenant).any(|(_, receiver)| receiver.last_written_ms.is_some()) {
@@ -70,19 +70,19 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
         return;
     }
     if let Some(message) = missing(cluster, &settings.remote_write) {
-        return conditions.set(CONDITION, false, "SecretNotFound", message);
+        return conditions.set(ConditionType::SpanMetricsWritten, false, "SecretNotFound", message);
     }
     let problem =
         receivers(observed, None).find_map(|(pod, receiver)| Some((pod, receiver, receiver.problem.as_ref()?)));
     if let Some((pod, receiver, problem)) = problem {
         let message = format!("{pod} sends to {}: {problem}", receiver.name);
-        return conditions.set(CONDITION, false, "NotTaken", message);
+        return conditions.set(ConditionType::SpanMetricsWritten, false, "NotTaken", message);
     }
     let scrape = cluster.spec.span_metrics.scrape;
     if scrape == When::Always && lacks_tokens(cluster) {
         let message = "there is no PodMonitor, because with several tenants it needs tokens: write spec.auth.access.mode: Required, or use \
                        spec.spanMetrics.remoteWrite and leave out spec.spanMetrics.scrape";
-        return conditions.set(CONDITION, false, "ScrapeNeedsTokens", message);
+        return conditions.set(ConditionType::SpanMetricsWritten, false, "ScrapeNeedsTokens", message);
     }
     if settings.remote_write.is_empty() {
         let hint = match scrape {
@@ -93,11 +93,11 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
         };
         let message =
             format!("spec.spanMetrics.remoteWrite names no receiver; nodes show metrics at /metrics/spans{hint}");
-        return conditions.set(CONDITION, true, "ForScraping", message);
+        return conditions.set(ConditionType::SpanMetricsWritten, true, "ForScraping", message);
     }
     let names: Vec<_> = settings.remote_write.iter().map(|receiver| receiver.label()).collect();
     conditions.set(
-        CONDITION,
+        ConditionType::SpanMetricsWritten,
         true,
         "Written",
         format!("metrics are sent to {}", names.join(", ")),
@@ -107,7 +107,12 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
 /// The span metrics condition of a tenant with its own receivers.
 pub(super) fn tenant_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed, tenant: &str) {
     if let Some(why) = cluster.span_metrics.refused.get(tenant) {
-        return conditions.set(CONDITION, false, "TargetNotAllowed", why.clone());
+        return conditions.set(
+            ConditionType::SpanMetricsWritten,
+            false,
+            "TargetNotAllowed",
+            why.clone(),
+        );
     }
     let own = cluster.settings.span_metrics.tenants.get(tenant);
     let Some(own) = own
@@ -117,17 +122,17 @@ pub(super) fn tenant_condition(conditions: &mut Conditions<'_>, cluster: &Cluste
         return;
     };
     if let Some(message) = missing(cluster, own) {
-        return conditions.set(CONDITION, false, "SecretNotFound", message);
+        return conditions.set(ConditionType::SpanMetricsWritten, false, "SecretNotFound", message);
     }
     match receivers(observed, Some(tenant)).find_map(|(_, receiver)| Some((receiver, receiver.problem.as_ref()?))) {
         Some((receiver, problem)) => {
             let message = format!("{}: {problem}", receiver.name);
-            conditions.set(CONDITION, false, "NotTaken", message);
+            conditions.set(ConditionType::SpanMetricsWritten, false, "NotTaken", message);
         }
         None => {
             let names: Vec<_> = own.iter().map(|receiver| receiver.label()).collect();
             conditions.set(
-                CONDITION,
+                ConditionType::SpanMetricsWritten,
                 true,
                 "Written",
                 format!("metrics are sent to {}", names.join(", ")),

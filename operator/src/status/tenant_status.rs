@@ -3,7 +3,7 @@
 use crds::cluster::access::AccessMode;
 use crds::cluster::security::AuthMode;
 use crds::tenant::TracingTenantStatus;
-use crds::{TracingClusterStatus, TracingTenant};
+use crds::{ConditionType, TracingClusterStatus, TracingTenant};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
@@ -64,17 +64,22 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
         let text = format!("Secrets {write} and {read} are written once every node accepts their tokens");
         (false, "Issuing", text)
     } else {
+        let sdk = names::tenant_token(&verdict.name, &names::sdk_settings(WRITE));
+        // Senders that use the token's own Secret work without this one.
+        let for_sdks = match access.problems.get(&format!("{}/{sdk}", verdict.namespace)) {
+            Some(problem) => format!("SDKs have no settings, because Secret {sdk} {problem}"),
+            None => format!("{sdk} has the settings of an SDK"),
+        };
         (
             true,
             "Issued",
-            format!("Secret {write} is for sending, {read} for queries"),
+            format!("Secret {write} is for sending, {read} for queries; {for_sdks}"),
         )
     })
 }
 
 /// Reports whether the receivers that a tenant has chosen get its incidents. The message names no receiver of other tenants.
 fn report_receivers(conditions: &mut Conditions<'_>, cluster: &Cluster, tenant_id: &str, chosen: &[String]) {
-    const CONDITION: &str = "ReceiversAccepted";
     if chosen.is_empty() {
         return;
     }
@@ -91,10 +96,10 @@ fn report_receivers(conditions: &mut Conditions<'_>, cluster: &Cluster, tenant_i
             allowed.join(", ")
         };
         let message = format!("the TracingCluster has no receiver {refused} for this tenant; it allows {alternatives}");
-        conditions.set(CONDITION, false, "ReceiverNotAllowed", message);
+        conditions.set(ConditionType::ReceiversAccepted, false, "ReceiverNotAllowed", message);
     } else {
         conditions.set(
-            CONDITION,
+            ConditionType::ReceiversAccepted,
             true,
             "Accepted",
             format!("its incidents go to {}", chosen.join(", ")),
@@ -122,7 +127,7 @@ pub fn without_cluster(tenant: &TracingTenant, absence: ClusterAbsence, now: Tim
         ClusterAbsence::Deleted => format!("TracingCluster {cluster} is being deleted"),
     };
     let mut conditions = Conditions::new(&before.conditions, generation, now);
-    conditions.set("Ready", false, "ClusterNotFound", message);
+    conditions.set(ConditionType::Ready, false, "ClusterNotFound", message);
     TracingTenantStatus {
         observed_generation: generation,
         accepted_at: before.accepted_at.clone(),
@@ -136,6 +141,34 @@ pub fn without_cluster(tenant: &TracingTenant, absence: ClusterAbsence, now: Tim
 const SYNCED: &str = "Synced";
 const UNAVAILABLE: &str = "ClusterUnavailable";
 const HIBERNATED: &str = "ClusterHibernated";
+
+/// The reason and message of `Ready` while the cluster accepts no spans. The nodes' own messages may name another tenant.
+fn unavailability(cluster: &Cluster, observed: &Observed) -> (&'static str, String) {
+    let refusal = observed
+        .nodes
+        .values()
+        .filter_map(|node| Some(node.refusal.as_ref()?.reason))
+        .min();
+    let (reason, cause, remedy) = match refusal {
+        _ if cluster.spec.hibernated => (HIBERNATED, "it is hibernated", "wake it"),
+        Some(refusal) if refusal.is_full() => (UNAVAILABLE, "its nodes are full", "check its bucket, or enlarge it"),
+        Some(_) => (
+            UNAVAILABLE,
+            "its nodes refuse them",
+            "correct the error that senders get",
+        ),
+        None => (
+            UNAVAILABLE,
+            "too few of its nodes serve",
+            "bring them back, unless they are restarting",
+        ),
+    };
+    let message = format!(
+        "TracingCluster {}/{} accepts no spans, because {cause}: ask its owner to {remedy}",
+        cluster.namespace, cluster.name
+    );
+    (reason, message)
+}
 
 /// The state of the cluster that all its tenants share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,8 +190,8 @@ impl ClusterState {
             .pods
             .iter()
             .filter(|(_, pod)| pod.is_ready && !pod.is_terminating);
-        let mut conditions = status.conditions.iter();
-        let is_unavailable = conditions.any(|condition| condition.type_ == "Available" && condition.status == "False");
+        let available = ConditionType::Available.find(&status.conditions);
+        let is_unavailable = available.is_some_and(|available| available.status == "False");
         Self {
             synced_nodes,
             are_ready_nodes_synced: synced_nodes > 0 && !is_unavailable && ready.all(|(pod, _)| is_synced(pod)),
@@ -181,10 +214,7 @@ pub fn of_tenant(
     let mut conditions = Conditions::new(&before.conditions, generation, observed.now);
     let of = observed.saved.pods() as usize;
     // The limits of all tenants are pushed together, but a node with older limits has this tenant's too, if they are the same.
-    let was_synced = before
-        .conditions
-        .iter()
-        .any(|condition| condition.type_ == "Synced" && condition.status == "True");
+    let was_synced = ConditionType::Synced.is_true_in(&before.conditions);
     let is_unchanged =
         before.observed_generation == generation && before.effective.as_ref() == verdict.outcome.as_ref().ok();
     let have = if was_synced && is_unchanged {
@@ -193,9 +223,9 @@ pub fn of_tenant(
         state.synced_nodes
     };
     let is_synced = of > 0 && have == of;
-    let was_in_effect = before.conditions.iter().any(|condition| {
-        condition.type_ == "Ready" && [SYNCED, UNAVAILABLE, HIBERNATED].contains(&condition.reason.as_str())
-    });
+    let was_in_effect = ConditionType::Ready
+        .find(&before.conditions)
+        .is_some_and(|ready| [SYNCED, UNAVAILABLE, HIBERNATED].contains(&ready.reason.as_str()));
     let is_in_effect = is_synced || state.are_ready_nodes_synced || (was_in_effect && is_unchanged);
     let datasource_uid = match applied.objects() {
         Some(objects) => {
@@ -214,32 +244,24 @@ pub fn of_tenant(
                 Some(note) => ("CutToMaximum", note.clone()),
                 None => ("Accepted", format!("tenant {} of {}", verdict.tenant_id, cluster.name)),
             };
-            conditions.set("Accepted", true, reason, message);
+            conditions.set(ConditionType::Accepted, true, reason, message);
             let text = format!("{have} of {of} nodes have its limits");
-            conditions.set("Synced", is_synced, if is_synced { "Synced" } else { "Pushing" }, &text);
+            conditions.set(
+                ConditionType::Synced,
+                is_synced,
+                if is_synced { "Synced" } else { "Pushing" },
+                &text,
+            );
             if applied.objects().is_some() {
-                let is_enabled =
-                    cluster.shows_all_spans(&verdict.tenant_id, verdict.has_views, verdict.grafana.enabled);
-                let absence = if is_enabled || verdict.grafana.enabled.is_some() {
-                    "it has no data source of its own"
-                } else {
-                    "it has views, and so no data source for all its spans: to get one, write spec.grafana.enabled: true"
-                };
                 let ways = applied
                     .grafana()
                     .iter()
                     .filter(|way| Some(&way.status.uid) == datasource_uid.as_ref());
-                match (&datasource_uid, datasources::verdict(ways)) {
-                    (None, _) => conditions.set("DatasourceReady", !is_enabled, "NotWanted", absence),
-                    (Some(uid), None) => conditions.set_unknown(
-                        "DatasourceReady",
-                        "Described",
-                        format!("uid {uid}; no Grafana is known"),
-                    ),
-                    (Some(_), Some(delivery)) => conditions.set_delivery("DatasourceReady", delivery),
+                if let Some(delivery) = datasources::verdict(ways) {
+                    conditions.set_delivery(ConditionType::DatasourceReady, delivery);
                 }
             } else {
-                conditions.keep("DatasourceReady");
+                conditions.keep(ConditionType::DatasourceReady);
             }
             access::tenant_condition(&mut conditions, cluster, applied.access());
             access::outdated_condition(&mut conditions, &verdict.tolerated);
@@ -254,36 +276,41 @@ pub fn of_tenant(
             rollouts = rollouts::report(&mut conditions, &observed.rollouts, &verdict.uid, workloads);
             let tokens = tokens(verdict, cluster, applied.access());
             if let Some((are_ready, reason, text)) = &tokens {
-                conditions.set("TokensReady", *are_ready, reason, text.clone());
+                conditions.set(ConditionType::TokensReady, *are_ready, reason, text.clone());
             }
             let invalid_rule = cluster.tenants.invalid_rule(verdict, tenant);
             match &invalid_rule {
-                Some(problem) => conditions.set("Stalled", true, "InvalidRule", problem),
+                Some(problem) => conditions.set(ConditionType::Stalled, true, "InvalidRule", problem),
                 None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),
             }
             match invalid_rule.map(|problem| (false, "InvalidRule", problem)).or(tokens) {
-                _ if !is_in_effect => conditions.set("Ready", false, "Pushing", text),
+                _ if !is_in_effect => conditions.set(
+                    ConditionType::Ready,
+                    false,
+                    "Pushing",
+                    format!("{text}: wait until the nodes run and have read them"),
+                ),
                 // Ready includes the tokens, because automation that waits for it mounts the Secrets next.
-                Some((false, reason, text)) => conditions.set("Ready", false, reason, text),
+                Some((false, reason, text)) => conditions.set(ConditionType::Ready, false, reason, text),
                 _ if state.is_unavailable => {
-                    let reason = if cluster.spec.hibernated {
-                        HIBERNATED
-                    } else {
-                        UNAVAILABLE
-                    };
-                    let message = format!("TracingCluster {} accepts no spans: see its conditions", cluster.name);
-                    conditions.set("Ready", false, reason, message);
+                    let (reason, message) = unavailability(cluster, observed);
+                    conditions.set(ConditionType::Ready, false, reason, message);
                 }
-                _ => conditions.set("Ready", true, SYNCED, "the nodes that serve have the tenant's settings"),
+                _ => conditions.set(
+                    ConditionType::Ready,
+                    true,
+                    SYNCED,
+                    "the nodes that serve have the tenant's settings",
+                ),
             }
         }
         Err((rejection, message)) => {
             let reason = format!("{rejection:?}");
-            conditions.set("Accepted", false, &reason, message.clone());
-            conditions.set("Ready", false, &reason, message.clone());
+            conditions.set(ConditionType::Accepted, false, &reason, message.clone());
+            conditions.set(ConditionType::Ready, false, &reason, message.clone());
             if *rejection != Rejection::NodesUnseen {
                 // The rejection needs manual intervention.
-                conditions.set("Stalled", true, &reason, message.clone());
+                conditions.set(ConditionType::Stalled, true, &reason, message.clone());
             }
         }
     }

@@ -4,7 +4,7 @@
 
 use std::fmt::Debug;
 
-use crds::{TracingCluster, TracingTenant};
+use crds::{ConditionType, TracingCluster, TracingTenant};
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -47,8 +47,8 @@ where
     let message =
         format!("the operator cannot read {error}. This resource is not reconciled until you correct that field");
     let mut conditions = Conditions::new(&before, generation, Timestamp::now());
-    conditions.set("Ready", false, REASON, &message);
-    conditions.set("Stalled", true, REASON, &message);
+    conditions.set(ConditionType::Ready, false, REASON, &message);
+    conditions.set(ConditionType::Stalled, true, REASON, &message);
     conditions.keep_others(&before, &super::OUTDATED_BY_HOLD);
     let conditions = conditions.finish();
     if !has_changed(Some(&before), &conditions) {

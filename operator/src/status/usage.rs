@@ -5,6 +5,7 @@
 
 use ::usage::text::{bytes, period};
 use ::usage::{BudgetState, Report, Totals};
+use crds::ConditionType;
 use crds::cluster::status::Usage;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -15,7 +16,6 @@ use super::numbers::saturating_i64;
 use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 
-const BUDGET_ENFORCED: &str = "BudgetEnforced";
 const DAY_SECONDS: f64 = 86_400.0;
 
 /// The newest report; a deposed leader may still send an older one.
@@ -91,7 +91,11 @@ pub(super) fn update(
     };
     let budget = totals.and_then(|totals| totals.budget);
     match budget.filter(|budget| budget.max_bytes == max.bytes()) {
-        None => conditions.set_unknown(BUDGET_ENFORCED, UNSEEN, "no leader has reported on this budget yet"),
+        None => conditions.set_unknown(
+            ConditionType::BudgetEnforced,
+            UNSEEN,
+            "no leader has reported on this budget yet",
+        ),
         Some(budget) => {
             let days = usage.as_ref().and_then(|usage| usage.budget_holds_days);
             let holds = days.map_or_else(
@@ -108,7 +112,12 @@ pub(super) fn update(
                 BudgetState::TooSmall => "TooSmall",
                 BudgetState::Delayed => "Delayed",
             };
-            conditions.set(BUDGET_ENFORCED, budget.state == BudgetState::Enforced, reason, message);
+            conditions.set(
+                ConditionType::BudgetEnforced,
+                budget.state == BudgetState::Enforced,
+                reason,
+                message,
+            );
         }
     }
     usage

@@ -18,7 +18,7 @@ use settings::{ByteSize, NodeSettings};
 use super::{buckets, protocols};
 use crate::cluster::{Cluster, DATA, Problem, REDACT_KEY, TLS, period, privacy};
 use crate::names;
-use crate::objects::client_tls;
+use crate::objects::{STOP_TIMEOUT, client_tls};
 
 /// Dual-stack wildcard; a node without IPv6 falls back to IPv4.
 pub(super) const EVERY_ADDRESS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
@@ -127,6 +127,9 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
             .insert(CLUSTER_LABEL.to_owned(), name);
     }
     settings.links = links(cluster);
+    if cluster.runs_0_7 {
+        settings.flush.stop_timeout = STOP_TIMEOUT;
+    }
     settings.shards.count = cluster.shards.unwrap_or(settings.shards.count);
     settings.retention.delete_grace = settings::Period(period(
         "spec.retention.deleteGrace",

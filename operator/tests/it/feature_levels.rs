@@ -10,7 +10,9 @@ use vivace_operator::observe::state::Observed;
 use vivace_operator::plan::{Decision, PlannedAction, decide};
 
 use crate::kubernetes::Kubernetes;
+use crate::objects::{current_environment, environment};
 use crate::sim::converged;
+use crate::stack::install;
 
 /// The level of a future version.
 const NEXT: u32 = NEWEST + 1;
@@ -130,4 +132,19 @@ async fn a_fixed_shard_count_outlasts_the_finalization_which_restarts_no_node() 
     assert_eq!(of_nodes(), before);
     assert_eq!(distribution("shop-ingest"), "PreferClose");
     assert_eq!(distribution("shop-query"), json!(null));
+}
+
+/// Nodes of 0.6 refuse the setting.
+#[tokio::test]
+async fn only_nodes_of_0_7_are_told_to_flush_for_most_of_their_grace_period() {
+    for (environment, expected) in [(environment(), "15s"), (current_environment(), "270s")] {
+        let kubernetes = install(Kubernetes::with(environment).await, json!({})).await;
+        kubernetes.runs("a", "main", 3).await;
+        let files = kubernetes.get("v1/a/configmaps/main-config").unwrap()["data"].take();
+        let file = files.as_object().unwrap().values().next().unwrap().as_str().unwrap();
+        let settings = settings::parse(file).unwrap();
+        let expected = settings::parse(&format!("flush: {{stop_timeout: {expected}}}")).unwrap();
+        assert_eq!(settings.flush, expected.flush);
+        assert_eq!(settings.needing_restart().flush, settings::FlushSettings::default());
+    }
 }

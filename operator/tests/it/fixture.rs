@@ -1,10 +1,10 @@
 //! An operator that reconciles one converged cluster from observed state that a test changes, and the invariants of
 //! its status.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crds::tenant::{TenantEffective, TenantGrafana};
-use crds::{TracingCluster, TracingClusterStatus, TracingTenant, TracingTenantStatus};
+use crds::{ConditionType, TracingCluster, TracingClusterStatus, TracingTenant, TracingTenantStatus};
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use vivace_operator::apply::apply;
@@ -101,6 +101,7 @@ impl Operator {
             &applied,
             ClusterState::new(&self.cluster, &self.observed, &status),
         );
+        of_tenant.conditions.iter().for_each(check_condition);
         self.tenant_writes += u32::from(has_changed(self.tenant.status.as_ref(), &of_tenant));
         let mut merged = serde_json::to_value(&self.tenant.status).unwrap();
         merge(&mut merged, &serde_json::to_value(&of_tenant).unwrap());
@@ -118,20 +119,7 @@ impl Operator {
     }
 
     pub(crate) fn condition(&self, kind: &str) -> Condition {
-        let conditions = &self.status().conditions;
-        let found = by_type(conditions)[kind];
-        Condition {
-            message: text_of(conditions, found).to_owned(),
-            ..found.clone()
-        }
-    }
-}
-
-/// A condition's message, following a reference to another condition.
-fn text_of<'a>(conditions: &'a [Condition], condition: &'a Condition) -> &'a str {
-    match condition.message.strip_prefix("see condition ") {
-        Some(holder) => &by_type(conditions)[holder].message,
-        None => &condition.message,
+        by_type(&self.status().conditions)[kind].clone()
     }
 }
 
@@ -144,15 +132,26 @@ pub(crate) fn check(status: &TracingClusterStatus) {
     let true_count = u8::from(is_ready) + u8::from(is_stalled) + u8::from(is_reconciling);
     assert!(true_count <= 1, "{:#?}", status.conditions);
     assert!(status.phase.as_deref() != Some("Running") || is_ready, "{status:#?}");
-    // Each message appears once, and other conditions refer to it.
-    let texts = status
-        .conditions
-        .iter()
-        .map(|condition| text_of(&status.conditions, condition));
-    let texts: BTreeSet<&str> = texts.collect();
-    let written = status.conditions.iter().map(|condition| condition.message.as_str());
-    let written: Vec<&str> = written.filter(|text| !text.starts_with("see condition ")).collect();
-    assert_eq!(written.len(), texts.len(), "{:#?}", status.conditions);
+    status.conditions.iter().for_each(check_condition);
+}
+
+/// Checks that a condition of a cluster or tenant is declared, can be read alone, and agrees with its message.
+pub(crate) fn check_condition(condition: &Condition) {
+    let kind = ConditionType::of(condition).unwrap_or_else(|| panic!("{condition:#?}"));
+    let message = &condition.message;
+    assert!(!message.contains("see condition"), "{condition:#?}");
+    assert!(
+        kind != ConditionType::Ready || !message.contains("condition"),
+        "{condition:#?}"
+    );
+    let words = Vec::from_iter(message.split(' '));
+    let is_short = |words: &[&str]| match (words[0].parse::<u32>(), words[1], words[2].parse::<u32>()) {
+        (Ok(have), "of", Ok(wanted)) => have != wanted,
+        _ => false,
+    };
+    if condition.status == "True" && !kind.is_abnormal_when_true() {
+        assert!(!words.windows(3).take(1).any(is_short), "{condition:#?}");
+    }
 }
 
 /// The verdict of an accepted tenant.

@@ -54,7 +54,8 @@ async fn the_status_leads_from_the_defaults_to_all_links() {
     for name in ["metrics", "serviceGraph", "metricsToTraces"] {
         assert_link(&kubernetes, name, "NeedsSetting", "spec.spanMetrics.enabled: Always");
     }
-    expect(&kubernetes, "LinksReady", "False", "spec.spanMetrics.enabled: Always").await;
+    // Without span metrics, only the links of logs are in use.
+    expect(&kubernetes, "LinksReady", "False", "logsToTraces").await;
 
     edit(&kubernetes, json!({"spanMetrics": {"enabled": "Always"}})).await;
     assert_eq!(linked(&kubernetes), json!([LOKI_UID, "prometheus", "prometheus"]));

@@ -428,15 +428,10 @@ impl Kubernetes {
         let path = format!("tracing.vivace.dev/v1alpha1/{namespace}/tracingclusters/{name}");
         let status = self.get(&path).unwrap_or_default()["status"].take();
         let conditions = status["conditions"].as_array().cloned().unwrap_or_default();
-        let of = |kind: &str| conditions.iter().find(|condition| condition["type"] == kind).cloned();
-        let mut found = of(kind).unwrap_or_default();
-        // The message may refer to another condition.
-        let holder = found["message"]
-            .as_str()
-            .and_then(|text| of(text.strip_prefix("see condition ")?));
-        if let Some(holder) = holder {
-            found["message"] = holder["message"].clone();
-        }
+        let found = conditions
+            .into_iter()
+            .find(|condition| condition["type"] == kind)
+            .unwrap_or_default();
         let text = |field: &str| found[field].as_str().unwrap_or_default().to_owned();
         (text("status"), text("reason"), text("message"))
     }

@@ -146,15 +146,11 @@ async fn the_status_names_what_a_new_kubernetes_would_lack() {
     let kubernetes = applied(objects, 1).await;
     // The whole controller records that the tenant is accepted.
     kubernetes.runs("tracing", "main", 2).await;
-    let undeclared = json!({
-        "storage": {"recovery": null},
-        "auth": {"tenancy": {"adopt": null}},
-        "clientTls": {"caSecretRef": null},
-    });
+    let undeclared = json!({"clientTls": {"caSecretRef": null}});
     kubernetes.put(CLUSTER, json!({ "spec": undeclared }));
     kubernetes.runs("tracing", "main", 1).await;
     let (status, _, message) = kubernetes.condition("tracing", "main", "Recoverable");
-    for part in ["recovery: Automatic", "main-client-ca", "Secrets shop/trt-shop-write"] {
+    for part in ["main-client-ca", "Secrets shop/trt-shop-write"] {
         assert!(
             status == "False" && message.contains(part) && !message.contains("-read"),
             "{message}"

@@ -396,8 +396,8 @@ async fn a_pod_that_stays_down_is_reported_with_its_cause() {
         json!({"name": "scanner", "image": "", "imageID": "", "ready": false, "restartCount": 1, "state": state});
     let crashed = json!({"phase": "Pending", "containerStatuses": [container]});
     for (name, seconds_ago, status, reason, text) in [
-        ("reclaimed", 999, json!({"phase": "Failed"}), "Running", "0 of 2"),
-        ("one", 1, crashed.clone(), "Running", "0 of 2"),
+        ("reclaimed", 999, json!({"phase": "Failed"}), "Starting", "2 scanners"),
+        ("one", 1, crashed.clone(), "Starting", "2 scanners"),
         ("one", 999, crashed, "NoScanner", "one: no keys"),
         (
             "two",
@@ -406,7 +406,7 @@ async fn a_pod_that_stays_down_is_reported_with_its_cause() {
             "PodsNotStarted",
             "1 of 2 scanners serve; one: no keys",
         ),
-        ("one", 1, json!({"phase": "Running"}), "Running", "2 of 2"),
+        ("one", 1, json!({"phase": "Running"}), "Running", "2 scanners serve"),
     ] {
         put_pod(name, seconds_ago, status);
         kubernetes.runs("a", "main", 1).await;

@@ -8,6 +8,7 @@ use crate::objects::current_environment;
 use crate::stack::{CLUSTER, edit, expect, install, supply_token};
 
 const COPY: &str = "v1/shop/secrets/trc-main-write";
+const SDK_COPY: &str = "v1/shop/secrets/trc-main-write-sdk";
 const CA: &str = "v1/shop/configmaps/trc-main-ca";
 
 async fn with_selector() -> Kubernetes {
@@ -22,7 +23,7 @@ async fn with_selector() -> Kubernetes {
     install(kubernetes, json!({"auth": {"access": access}})).await
 }
 
-fn value(secret: &Value, key: &str) -> String {
+pub(crate) fn value(secret: &Value, key: &str) -> String {
     let bytes: ByteString = serde_json::from_value(secret["data"][key].clone()).unwrap();
     String::from_utf8(bytes.0).unwrap()
 }
@@ -39,6 +40,9 @@ async fn a_selected_namespace_has_the_current_token_and_ca_while_it_is_selected(
             value(&copy, "OTEL_EXPORTER_OTLP_ENDPOINT"),
             "http://main-ingest.a.svc:4318"
         );
+        let for_sdks = kubernetes.get(SDK_COPY).unwrap();
+        assert!(value(&for_sdks, "OTEL_EXPORTER_OTLP_HEADERS").ends_with(&token));
+        assert!(value(&for_sdks, "OTEL_EXPORTER_OTLP_ENDPOINT").starts_with("https://"));
         assert_eq!(kubernetes.get(CA).unwrap()["data"]["ca.crt"], value(&copy, "ca.crt"));
     }
     assert_eq!(kubernetes.get("v1/other/secrets/trc-main-write"), None);
@@ -48,7 +52,10 @@ async fn a_selected_namespace_has_the_current_token_and_ca_while_it_is_selected(
 
     kubernetes.put("v1//namespaces/shop", json!({"metadata": {"labels": null}}));
     kubernetes.runs("a", "main", 1).await;
-    assert_eq!((kubernetes.get(COPY), kubernetes.get(CA)), (None, None));
+    assert_eq!(
+        [COPY, SDK_COPY, CA].map(|path| kubernetes.get(path)),
+        [None, None, None]
+    );
 }
 
 #[tokio::test]
@@ -82,8 +89,8 @@ async fn the_copies_stay_as_long_as_the_volumes() {
         kubernetes.runs("a", "main", 3).await;
         assert_eq!(kubernetes.get(CLUSTER), None);
         assert_eq!(
-            [COPY, CA].map(|path| kubernetes.get(path).is_some()),
-            [stays; 2],
+            [COPY, SDK_COPY, CA].map(|path| kubernetes.get(path).is_some()),
+            [stays; 3],
             "{policy}"
         );
     }

@@ -334,7 +334,11 @@ async fn replication_health_counts_the_existing_copies() {
         "{}",
         condition.message
     );
-    assert!(operator.condition("QuorumHealthy").message.starts_with("1 of 3 voters"));
+    let quorum = operator.condition("QuorumHealthy");
+    assert!(
+        quorum.status == "False" && quorum.message.contains("1 of 3 voters"),
+        "{quorum:?}"
+    );
 }
 
 #[tokio::test]

@@ -45,7 +45,7 @@ pub(super) async fn commands_work(harness: &Harness) {
         .kube
         .until(LONG_TIMEOUT, "the requested retention", async || {
             let found = harness.cluster("main").await;
-            Ok(found["status"]["effective"]["retention"] == "4d" && condition(&found, "TenantsSynced").0 == "True")
+            Ok(found["status"]["effective"]["retention"] == "4d" && condition(&found, "TenantsSynced").0 != "False")
         })
         .await
         .unwrap();

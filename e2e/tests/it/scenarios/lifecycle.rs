@@ -358,7 +358,7 @@ async fn retention_and_limits_change_live(context: &ScenarioContext<'_>, load: &
         .await;
     context
         .wait("nodes that have the new limits", |cluster| {
-            cluster["status"]["effective"]["retention"] == "5d" && condition(cluster, "TenantsSynced").0 == "True"
+            cluster["status"]["effective"]["retention"] == "5d" && condition(cluster, "TenantsSynced").0 != "False"
         })
         .await;
     assert_eq!(before, uids(context).await, "a pod was restarted");

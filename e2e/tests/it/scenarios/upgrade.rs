@@ -33,7 +33,8 @@ impl ScenarioContext<'_> {
         self.deploy_and_verify("one node of the last release", &manifests, &ledger)
             .await;
         self.change(json!({"spec": {"limits": {"maxTraceBytes": "7Mi"}}})).await;
-        for status in ["False", "True"] {
+        // Without tenants, the condition is absent once the node has the limit.
+        for status in ["False", ""] {
             self.wait("the new limit", |cluster| {
                 condition(cluster, "TenantsSynced").0 == status
             })

@@ -1,5 +1,6 @@
 //! The conditions `AccessProtected` and `SpecOutdated`, of a cluster and of its tenants. Pure.
 
+use crds::ConditionType;
 use crds::cluster::access::AccessMode;
 
 use super::Conditions;
@@ -8,18 +9,17 @@ use crate::plan::access::AccessState;
 
 /// The reason for an open cluster that is exposed outside Kubernetes; also published as an event.
 pub(in crate::status) const OPEN_TO_OUTSIDE: &str = "OpenToOutside";
-pub(in crate::status) const SPEC_OUTDATED: &str = "SpecOutdated";
-const CONDITION: &str = "AccessProtected";
 
 /// This condition does not affect Ready, because an open store works.
 pub(super) fn access_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, state: &AccessState) {
-    let (is_protected, reason, message) = evaluate(cluster, state);
-    conditions.set(
-        CONDITION,
-        is_protected,
-        reason,
-        message + &first_problem(cluster, state),
-    );
+    if let Some((is_protected, reason, message)) = evaluate(cluster, state) {
+        conditions.set(
+            ConditionType::AccessProtected,
+            is_protected,
+            reason,
+            message + &first_problem(cluster, state),
+        );
+    }
     outdated_condition(conditions, &cluster.tolerated);
 }
 
@@ -31,24 +31,26 @@ pub(in crate::status) fn tenant_condition(conditions: &mut Conditions<'_>, clust
         is_delivering_tokens: state.is_delivering_tokens,
         ..AccessState::default()
     };
-    let (is_protected, reason, message) = evaluate(cluster, &state);
-    conditions.set(
-        CONDITION,
-        is_protected,
-        reason,
-        format!("in TracingCluster {}, {message}", cluster.name),
-    );
+    if let Some((is_protected, reason, message)) = evaluate(cluster, &state) {
+        conditions.set(
+            ConditionType::AccessProtected,
+            is_protected,
+            reason,
+            format!("in TracingCluster {}, {message}", cluster.name),
+        );
+    }
 }
 
 /// Names the fields for which a new spec would be refused. This condition does not affect Ready.
 pub(in crate::status) fn outdated_condition(conditions: &mut Conditions<'_>, tolerated: &[Problem]) {
     if !tolerated.is_empty() {
         let problems = Vec::from_iter(tolerated.iter().map(Problem::to_string));
-        conditions.set(SPEC_OUTDATED, true, "RefusedWhenNew", problems.join("; "));
+        conditions.set(ConditionType::SpecOutdated, true, "RefusedWhenNew", problems.join("; "));
     }
 }
 
-fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, String) {
+/// `None` if the spec has switched access control off, and nothing leads to the nodes from outside.
+fn evaluate(cluster: &Cluster, state: &AccessState) -> Option<(bool, &'static str, String)> {
     const REQUIRE: &str = "write spec.auth.access.mode: Required when vivace_access_requests_total{outcome=\"would_refuse\"} of \
                            the nodes stops increasing";
     let AccessState { have, of, waiting, .. } = state;
@@ -57,17 +59,14 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
     } else {
         String::new()
     };
-    match state.mode {
+    Some(match state.mode {
         AccessMode::Open => {
-            let entry_point = cluster.spec.exposure.entry_point();
-            let clients = entry_point.map_or_else(
-                || "any client that reaches the nodes".to_owned(),
-                |entry_point| {
-                    format!("{entry_point} leads to the nodes from outside, and any client that reaches them")
-                },
+            let message = format!(
+                "{} leads to the nodes from outside, and any client that reaches them reads and writes everything: write \
+                 spec.auth.access.mode: ProtectReads",
+                cluster.spec.exposure.entry_point()?
             );
-            let message = format!("{clients} reads and writes everything: write spec.auth.access.mode: ProtectReads");
-            (false, entry_point.map_or("Open", |_| OPEN_TO_OUTSIDE), message)
+            (false, OPEN_TO_OUTSIDE, message)
         }
         AccessMode::Observe if state.is_delivering_tokens => {
             let message = "reading is still open to any client, until every node accepts the tokens, and Grafana and Prometheus \
@@ -85,7 +84,7 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
             (true, "ReadsProtected", message)
         }
         AccessMode::Required => (true, "Required", format!("every node asks for a token{waits}")),
-    }
+    })
 }
 
 /// The first token, grant or issuer that cannot work, as the end of a message.

@@ -1,5 +1,6 @@
 //! The condition `CertificatesReady`: the certificate for TLS between nodes. Pure.
 
+use crds::ConditionType;
 use crds::cluster::security::TlsMode;
 
 use super::Conditions;
@@ -15,7 +16,7 @@ pub(super) fn certificates_condition(
     applied: &Applied<'_>,
 ) {
     if let Some((is_ready, reason, message)) = evaluate(cluster, observed, applied) {
-        conditions.set("CertificatesReady", is_ready, reason, message);
+        conditions.set(ConditionType::CertificatesReady, is_ready, reason, message);
     }
 }
 

@@ -1,5 +1,6 @@
 //! The client TLS condition, with a remedy if tokens travel in plaintext. Pure.
 
+use crds::ConditionType;
 use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::{ClientPlaintext, ClientTlsMode};
 
@@ -14,7 +15,7 @@ use crate::observe::state::Observed;
 /// nor access control is configured.
 pub(super) fn client_tls_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
     if let Some((is_ready, reason, message)) = evaluate(cluster, observed) {
-        conditions.set("ClientTlsReady", is_ready, reason, message);
+        conditions.set(ConditionType::ClientTlsReady, is_ready, reason, message);
     }
 }
 

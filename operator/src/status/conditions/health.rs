@@ -1,6 +1,7 @@
 //! The overall health of a cluster: the conditions `Ready`, `Available`, `Stalled`, `Reconciling`, `Bootstrapped` and
 //! `StorageReady`, and the phase. Pure.
 
+use crds::ConditionType;
 use crds::cluster::status::OperationKind;
 
 use super::storage::{NOT_CHECKED, fenced, storage_condition};
@@ -27,8 +28,8 @@ pub(super) struct Health<'a> {
     storage: (bool, &'static str, String),
     /// Status, reason and message of `CertificatesReady`.
     certificates: Option<(bool, &'static str, String)>,
-    /// The first pod that does not run, with the cause.
-    pod_failure: Option<String>,
+    /// The first pod that does not run, and the cause.
+    pod_failure: Option<(&'a String, String)>,
 }
 
 impl<'a> Health<'a> {
@@ -74,7 +75,7 @@ impl<'a> Health<'a> {
                 .or_else(|| objects::refused_template(view.cluster)),
             storage: storage_condition(view.observed, failed.as_ref().map(|(_, cause)| cause.as_str())),
             certificates: certificates::evaluate(view.cluster, view.observed, applied),
-            pod_failure: failed.map(|(pod, cause)| format!("{pod}: {cause}")),
+            pod_failure: failed,
         }
     }
 
@@ -92,58 +93,80 @@ impl<'a> Health<'a> {
     }
 
     fn waiting_for(&self) -> String {
-        self.pod_failure.clone().unwrap_or_else(|| self.progress())
+        match &self.pod_failure {
+            Some((pod, cause)) => format!("{pod}: {cause}"),
+            None => self.progress(),
+        }
+    }
+
+    /// The cause for which a cluster that is not stalled is not ready, and the remedy.
+    fn cause_and_remedy(&self) -> String {
+        let (cluster, operation) = (self.view.cluster, &self.decision.saved.operation);
+        let namespace = &cluster.namespace;
+        let down = self.view.slots().iter().find(|slot| !self.view.is_pod_ready(&slot.pod));
+        let remedy = match (&self.pod_failure, down) {
+            (Some(_), _) => "If this lasts, correct that cause, or revert the last change".to_owned(),
+            _ if operation.trouble.is_some() => "Correct what the error names; the operator keeps trying".to_owned(),
+            _ if operation.kind != OperationKind::None => "Wait: the operator is working on this".to_owned(),
+            (None, Some(slot)) => format!("If this lasts, see kubectl describe pod {} -n {namespace}", slot.pod),
+            (None, None) => format!(
+                "If this lasts, see kubectl tracing logs {} -n {namespace}",
+                cluster.name
+            ),
+        };
+        format!("{}. {remedy}", self.waiting_for().trim_end_matches('.'))
     }
 
     pub(super) fn set_ready(&self, conditions: &mut Conditions<'_>) {
         let (has_storage, storage_reason, storage_message) = &self.storage;
         if let Some(stall) = &self.stall {
-            conditions.set("Ready", false, stall.reason, &stall.message);
+            conditions.set(ConditionType::Ready, false, stall.reason, &stall.message);
         } else if self.is_ready() {
             let held = self.decision.held.as_ref();
             let held = held.map_or_else(String::new, |held| format!("; {held}"));
             let message = format!("{} of {} nodes serve{held}", self.ready_pods, self.view.slots().len());
-            conditions.set("Ready", true, "Running", message);
+            conditions.set(ConditionType::Ready, true, "Running", message);
         } else if let Some(message) = &self.unseen {
-            conditions.set_unknown("Ready", UNSEEN, message);
+            conditions.set_unknown(ConditionType::Ready, UNSEEN, message);
         } else if !has_storage && (self.is_settled || *storage_reason != NOT_CHECKED) {
-            conditions.set("Ready", false, storage_reason, storage_message);
+            conditions.set(ConditionType::Ready, false, storage_reason, storage_message);
         } else if let Some((reason, message)) = &self.outage {
-            conditions.set("Ready", false, reason, message);
+            conditions.set(ConditionType::Ready, false, reason, message);
         } else if let Some((false, reason, message)) = self.certificates.as_ref().filter(|_| !self.is_available) {
-            conditions.set("Ready", false, reason, message);
+            conditions.set(ConditionType::Ready, false, reason, message);
         } else if !self.decision.saved.bootstrapped {
-            conditions.set("Ready", false, "Bootstrapping", self.waiting_for());
+            conditions.set(ConditionType::Ready, false, "Bootstrapping", self.cause_and_remedy());
         } else if self.is_available && self.view.cluster.is_paused() && self.pod_failure.is_none() {
-            let message = "changes of the resource wait for the end of the pause";
-            conditions.set("Ready", false, "Paused", message);
+            let name = &self.view.cluster.name;
+            let message =
+                format!("changes of the resource wait for the end of the pause: kubectl tracing resume {name}");
+            conditions.set(ConditionType::Ready, false, "Paused", message);
         } else if self.is_available {
-            conditions.set("Ready", false, "Progressing", self.waiting_for());
+            conditions.set(ConditionType::Ready, false, "Progressing", self.cause_and_remedy());
         } else {
-            conditions.set("Ready", false, "Unavailable", self.waiting_for());
+            conditions.set(ConditionType::Ready, false, "Unavailable", self.cause_and_remedy());
         }
     }
 
     pub(super) fn set_available(&self, conditions: &mut Conditions<'_>) {
         if self.is_available {
             conditions.set(
-                "Available",
+                ConditionType::Available,
                 true,
                 "Serving",
                 "the cluster accepts spans and answers queries",
             );
         } else if let Some(message) = &self.unseen {
-            conditions.set_unknown("Available", UNSEEN, message);
+            conditions.set_unknown(ConditionType::Available, UNSEEN, message);
         } else if let Some((reason, message)) = &self.outage {
-            // In words of its own, so that it is not replaced by a reference to `WritesAccepted`.
             conditions.set(
-                "Available",
+                ConditionType::Available,
                 false,
                 reason,
                 format!("only queries are answered; {message}"),
             );
         } else {
-            conditions.set("Available", false, "NotServing", self.waiting_for());
+            conditions.set(ConditionType::Available, false, "NotServing", self.waiting_for());
         }
     }
 
@@ -153,13 +176,13 @@ impl<'a> Health<'a> {
         // Unreachable nodes alone are no sign of work in progress.
         let is_unseen = self.unseen.is_some() && kind == OperationKind::None;
         if let Some(stall) = &self.stall {
-            conditions.set("Stalled", true, stall.reason, &stall.message);
+            conditions.set(ConditionType::Stalled, true, stall.reason, &stall.message);
         } else if !self.is_settled && !self.view.cluster.is_paused() && !is_unseen {
             let reason = match kind {
                 OperationKind::None => "Progressing".to_owned(),
                 kind => format!("{kind:?}"),
             };
-            conditions.set("Reconciling", true, &reason, self.progress());
+            conditions.set(ConditionType::Reconciling, true, &reason, self.progress());
         }
     }
 
@@ -167,9 +190,14 @@ impl<'a> Health<'a> {
         let saved = &self.decision.saved;
         if saved.bootstrapped {
             let id = saved.cluster_id.as_deref().unwrap_or_default();
-            conditions.set("Bootstrapped", true, "RingMade", format!("cluster {id}"));
+            conditions.set(ConditionType::Bootstrapped, true, "RingMade", format!("cluster {id}"));
         } else {
-            conditions.set("Bootstrapped", false, "WaitingForNodes", self.waiting_for());
+            conditions.set(
+                ConditionType::Bootstrapped,
+                false,
+                "WaitingForNodes",
+                self.waiting_for(),
+            );
         }
     }
 
@@ -177,9 +205,9 @@ impl<'a> Health<'a> {
         let (is_usable, reason, message) = &self.storage;
         if self.view.observed.nodes.is_empty() && self.unseen.is_some() && *reason == NOT_CHECKED {
             let message = "only nodes can check the bucket, and none answers the operator";
-            conditions.set_unknown("StorageReady", UNSEEN, message);
+            conditions.set_unknown(ConditionType::StorageReady, UNSEEN, message);
         } else {
-            conditions.set("StorageReady", *is_usable, reason, message);
+            conditions.set(ConditionType::StorageReady, *is_usable, reason, message);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crds::ConditionType;
 use kube::ResourceExt as _;
 
 use super::Conditions;
@@ -16,7 +17,7 @@ use crate::plan::Stall;
 /// Sets whether Grafana has its data sources. The condition is absent if no Grafana was discovered or configured.
 pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
     let Some(objects) = applied.objects() else {
-        return conditions.keep("GrafanaReady");
+        return conditions.keep(ConditionType::GrafanaReady);
     };
     let refused = applied.failed().iter().find(|text| is_of_grafana(text));
     let mut ways = BTreeMap::<&str, Vec<_>>::new();
@@ -24,22 +25,22 @@ pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Appli
         ways.entry(&way.status.uid).or_default().push(way);
     }
     if let Some(kind) = objects.missing.iter().find(|kind| is_of_grafana(kind)) {
-        conditions.set("GrafanaReady", false, "KindNotServed", not_served(kind));
+        conditions.set(ConditionType::GrafanaReady, false, "KindNotServed", not_served(kind));
     } else if let Some(message) = refused {
-        conditions.set("GrafanaReady", false, "NotSynced", message);
+        conditions.set(ConditionType::GrafanaReady, false, "NotSynced", message);
     } else if datasources_are_public(objects) {
         let message = "Grafana's sidecar reads ConfigMaps, which must not hold a token, so queries are refused: write \
                        spec.grafana.sidecar.kind: Secret";
-        conditions.set("GrafanaReady", false, "NoToken", message);
+        conditions.set(ConditionType::GrafanaReady, false, "NoToken", message);
     } else if let Some(worst) = ways.into_values().filter_map(verdict).min() {
-        conditions.set_delivery("GrafanaReady", worst);
+        conditions.set_delivery(ConditionType::GrafanaReady, worst);
     }
 }
 
 /// Sets whether a Prometheus takes the monitors and rules. The condition is absent if there are none.
 pub(super) fn prometheus_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
     let Some(objects) = applied.objects() else {
-        return conditions.keep("PrometheusReady");
+        return conditions.keep(ConditionType::PrometheusReady);
     };
     let refused = applied
         .failed()
@@ -47,7 +48,7 @@ pub(super) fn prometheus_condition(conditions: &mut Conditions<'_>, applied: &Ap
         .find(|text| text.starts_with("monitoring.coreos.com/"));
     if let Some(delivery) = &objects.prometheus.delivery {
         let refused = refused.cloned().map(Delivery::Failed);
-        conditions.set_delivery("PrometheusReady", refused.as_ref().unwrap_or(delivery));
+        conditions.set_delivery(ConditionType::PrometheusReady, refused.as_ref().unwrap_or(delivery));
     }
 }
 
@@ -75,18 +76,18 @@ fn not_served(kind: &str) -> String {
 /// Reports requested optional objects that were not applied: routes, an Ingress, scrape objects.
 pub(super) fn refused_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
     let Some(objects) = applied.objects() else {
-        return conditions.keep("ObjectsRefused");
+        return conditions.keep(ConditionType::ObjectsRefused);
     };
     let missing = objects.missing.iter().find(|kind| !is_of_grafana(kind));
     if let Some(text) = applied.failed().iter().find(|text| !is_of_grafana(text)) {
         conditions.set(
-            "ObjectsRefused",
+            ConditionType::ObjectsRefused,
             true,
             "Refused",
             format!("{text}; correct what it names"),
         );
     } else if let Some(kind) = missing.filter(|kind| **kind != DiscoveredKinds::CERTIFICATE) {
-        conditions.set("ObjectsRefused", true, "KindNotServed", not_served(kind));
+        conditions.set(ConditionType::ObjectsRefused, true, "KindNotServed", not_served(kind));
     }
 }
 
@@ -104,20 +105,20 @@ pub(super) fn refused_template(cluster: &Cluster) -> Option<Stall> {
 
 pub(super) fn pod_template_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, applied: &Applied<'_>) {
     if let Some(stall) = refused_template(cluster) {
-        return conditions.set("PodTemplateIgnored", true, stall.reason, stall.message);
+        return conditions.set(ConditionType::PodTemplateIgnored, true, stall.reason, stall.message);
     }
     if let Some(fault) = &cluster.template_fault {
         let message = format!("{:.700}, and was left out: correct or remove it", fault.message);
-        return conditions.set("PodTemplateIgnored", true, "UnknownFields", message);
+        return conditions.set(ConditionType::PodTemplateIgnored, true, "UnknownFields", message);
     }
     let Some(objects) = applied.objects() else {
-        return conditions.keep("PodTemplateIgnored");
+        return conditions.keep(ConditionType::PodTemplateIgnored);
     };
     if !objects.ignored.0.is_empty() {
         let message = format!(
             "these parts of spec.podTemplate belong to the operator and were ignored: {}",
             objects.ignored.0.join(", ")
         );
-        conditions.set("PodTemplateIgnored", true, "OwnedFields", message);
+        conditions.set(ConditionType::PodTemplateIgnored, true, "OwnedFields", message);
     }
 }

@@ -1,5 +1,6 @@
 //! The conditions about where nodes and volumes are: `CopiesApart`, `ZoneRedundant` and `StorageClassApplied`. Pure.
 
+use crds::ConditionType;
 use crds::cluster::placement::HostAntiAffinity;
 
 use super::Conditions;
@@ -7,15 +8,13 @@ use crate::observe::zones::{self, Layout};
 use crate::plan::spread::{self, Hindrance};
 use crate::plan::{ClusterView, storage_class};
 
-const ZONE_REDUNDANT: &str = "ZoneRedundant";
-
 pub(super) fn conditions(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
     storage_class_condition(conditions, view);
     if view.ring().is_some() {
         machine_condition(conditions, view);
         zone_condition(conditions, view);
     } else {
-        conditions.keep(ZONE_REDUNDANT);
+        conditions.keep(ConditionType::ZoneRedundant);
     }
 }
 
@@ -51,7 +50,7 @@ fn machine_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
         "machine {machine} runs {}, so its loss can take most copies of a shard: {remedy}",
         pods.join(", ")
     );
-    conditions.set("CopiesApart", false, "SharedMachine", message);
+    conditions.set(ConditionType::CopiesApart, false, "SharedMachine", message);
 }
 
 /// Sets whether the cluster outlives the loss of any one zone. The condition is absent without zones or replication.
@@ -64,7 +63,7 @@ fn zone_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
         let message = format!(
             "all machines are in zone {zone}: add machines in two more zones, and the operator moves nodes there"
         );
-        conditions.set(ZONE_REDUNDANT, false, "SingleZone", message);
+        conditions.set(ConditionType::ZoneRedundant, false, "SingleZone", message);
     } else if layout.excess() > 0 {
         let remedy = remedy(
             view,
@@ -75,15 +74,15 @@ fn zone_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
             "zone {zone} has {} nodes, so it holds a majority of copies or votes, and its loss would stop writes: {remedy}",
             pods.len()
         );
-        conditions.set(ZONE_REDUNDANT, false, "MajorityInOneZone", message);
+        conditions.set(ConditionType::ZoneRedundant, false, "MajorityInOneZone", message);
     } else if let Some(pod) = without_zone(view) {
         let message =
             format!("the ring does not know the zone of {pod}, so copies may share one until the operator has told it");
-        conditions.set_unknown(ZONE_REDUNDANT, "ZonesNotRecorded", message);
+        conditions.set_unknown(ConditionType::ZoneRedundant, "ZonesNotRecorded", message);
     } else {
         let zones = Vec::from_iter(layout.zones()).join(", ");
         let message = format!("none of the zones {zones} holds a majority of copies or votes");
-        conditions.set(ZONE_REDUNDANT, true, "Spread", message);
+        conditions.set(ConditionType::ZoneRedundant, true, "Spread", message);
     }
 }
 
@@ -103,5 +102,10 @@ fn storage_class_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'
         Ok(_) => ("Replacing", "they move one at a time".to_owned()),
         Err(hindrance) => ("Blocked", hindrance.remedy()),
     };
-    conditions.set("StorageClassApplied", false, reason, format!("{progress}: {remedy}"));
+    conditions.set(
+        ConditionType::StorageClassApplied,
+        false,
+        reason,
+        format!("{progress}: {remedy}"),
+    );
 }

@@ -1,7 +1,9 @@
 //! The condition `Recoverable`: what the same manifests and the bucket would not bring back on a new Kubernetes. Pure.
 //!
+//! Only a cluster with automatic recovery has this condition.
 //! A Secret that the operator did not generate counts as the user's. The CA between nodes is left out, since no client has it.
 
+use crds::ConditionType;
 use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::storage::{Recovery, StorageType};
 
@@ -15,13 +17,10 @@ const LIST_BYTES_MAX: usize = 280;
 
 pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, access: &AccessState) {
     let spec = &cluster.spec;
-    if spec.storage.r#type == StorageType::Filesystem {
+    if spec.storage.r#type == StorageType::Filesystem || spec.storage.recovery == Recovery::Manual {
         return;
     }
     let mut gaps = Vec::new();
-    if spec.storage.recovery == Recovery::Manual {
-        gaps.push("traces and tenants need a command: write spec.storage.recovery: Automatic".to_owned());
-    }
     let ca = match spec.client_tls.mode {
         ClientTlsMode::SelfSigned if spec.client_tls.ca_secret_ref.is_some() => None,
         ClientTlsMode::SelfSigned => Some(format!("the CA in Secret {}", names::client_ca(&cluster.name))),
@@ -37,10 +36,10 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, acce
     }
     if gaps.is_empty() {
         let message = "the manifests, your Secrets and the bucket bring back everything but unflushed spans";
-        conditions.set("Recoverable", true, "Declared", message);
+        conditions.set(ConditionType::Recoverable, true, "Declared", message);
     } else {
         conditions.set(
-            "Recoverable",
+            ConditionType::Recoverable,
             false,
             "NotDeclared",
             format!("on a new Kubernetes {}", gaps.join("; ")),

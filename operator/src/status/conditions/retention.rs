@@ -2,19 +2,17 @@
 //! `RetentionShortened` only during a grace period. Pure.
 
 use admin_protocol::{RetentionView, ShortenedRetention};
+use crds::ConditionType;
 
 use super::Conditions;
 use crate::observe::state::Observed;
-
-const RETENTION_MET: &str = "RetentionMet";
-pub(in crate::status) const RETENTION_SHORTENED: &str = "RetentionShortened";
 
 /// Sets both conditions for one tenant or, with `None`, for the whole cluster.
 pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &Observed, tenant: Option<&str>) {
     // Only the ring's leader reports.
     let Some(report) = observed.nodes.values().find_map(|node| node.retention.as_ref()) else {
-        conditions.keep(RETENTION_SHORTENED);
-        return conditions.keep(RETENTION_MET);
+        conditions.keep(ConditionType::RetentionShortened);
+        return conditions.keep(ConditionType::RetentionMet);
     };
     shortened_condition(conditions, report, tenant);
     met_condition(conditions, report, tenant);
@@ -48,7 +46,7 @@ fn shortened_condition(conditions: &mut Conditions<'_>, report: &RetentionView, 
         "{subject} was shortened from {former} to {current}. Older spans are kept until {until}: to undo this, write \
          spec.retention.default: {former} before then{others}"
     );
-    conditions.set(RETENTION_SHORTENED, true, "GracePeriod", message);
+    conditions.set(ConditionType::RetentionShortened, true, "GracePeriod", message);
 }
 
 fn met_condition(conditions: &mut Conditions<'_>, report: &RetentionView, tenant: Option<&str>) {
@@ -60,9 +58,10 @@ fn met_condition(conditions: &mut Conditions<'_>, report: &RetentionView, tenant
         return of_objects(conditions, report, tenant);
     };
     let (reason, why) = match (&report.cause, tenant) {
-        (None, _) if report.shortened_for(id).is_some() => {
-            ("DeletionDelayed", "condition RetentionShortened says until when")
-        }
+        (None, _) if report.shortened_for(id).is_some() => (
+            "DeletionDelayed",
+            "a shortened retention has a grace period, by default of a day",
+        ),
         (None, _) => (
             "Behind",
             "the next runs of retention delete them, or the leader's /status says why not",
@@ -75,7 +74,7 @@ fn met_condition(conditions: &mut Conditions<'_>, report: &RetentionView, tenant
         ),
     };
     let message = format!("spans of tenant {id} from {end} are past their retention, and still stored: {why}");
-    conditions.set(RETENTION_MET, false, reason, message);
+    conditions.set(ConditionType::RetentionMet, false, reason, message);
 }
 
 /// The catalog does not record whose spans an unneeded object has, so overdue objects concern every tenant.
@@ -93,5 +92,5 @@ fn of_objects(conditions: &mut Conditions<'_>, report: &RetentionView, tenant: O
     let message = format!(
         "objects that may hold expired or erased spans are no longer served, but should have left the bucket at {since}: {why}"
     );
-    conditions.set(RETENTION_MET, false, "ObjectsOverdue", message);
+    conditions.set(ConditionType::RetentionMet, false, "ObjectsOverdue", message);
 }

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use crds::ConditionType;
+
 use super::Conditions;
 use crate::cluster::Cluster;
 use crate::cluster::scanners::ScannerPool;
@@ -14,7 +16,7 @@ use crate::observe::state::Observed;
 use crate::ownership;
 use crate::plan::ClusterView;
 
-/// A new pod gets this time for a machine and its image, so that an ordinary scale-up does not change the condition.
+/// A new pod gets this time for a machine and its image, so that an ordinary scale-up raises no warning.
 const START_GRACE: Duration = Duration::from_secs(60);
 
 pub(super) fn condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
@@ -25,14 +27,16 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>)
         Err(stopped) => (false, stopped.reason(), stopped.message().to_owned()),
         Ok(_) => evaluate(view.cluster, pool, view.observed),
     };
-    conditions.set("ScannersReady", is_ready, reason, message);
+    conditions.set(ConditionType::ScannersReady, is_ready, reason, message);
 }
 
 fn evaluate(cluster: &Cluster, pool: &ScannerPool, observed: &Observed) -> (bool, &'static str, String) {
     let scanners = &observed.scanners;
     let Some(deployment) = &scanners.deployment else {
         let name = names::scanners(&cluster.name);
-        let message = format!("there is no Deployment {name} yet; if this lasts, see condition ObjectsRefused");
+        let message = format!(
+            "there is no Deployment {name} yet; if this lasts, correct what the warning event of this resource names"
+        );
         return (false, "NotCreated", message);
     };
     if let Some(conflict) = &scanners.certificate_conflict {
@@ -62,7 +66,7 @@ fn evaluate(cluster: &Cluster, pool: &ScannerPool, observed: &Observed) -> (bool
             Some(cause) => format!("{}: {cause}", pod.name),
             None => format!("{0} is not ready: see kubectl describe pod {0}, and its log", pod.name),
         });
-    let (ready, wanted) = (scanners.ready(), deployment.replicas);
+    let (ready, wanted) = (scanners.ready(), deployment.replicas as usize);
     match late.or_else(|| deployment.refusal.clone()).filter(|_| wanted > 0) {
         Some(cause) if ready == 0 => (false, "NoScanner", format!("no scanner serves; {cause}")),
         Some(cause) => (
@@ -71,6 +75,12 @@ fn evaluate(cluster: &Cluster, pool: &ScannerPool, observed: &Observed) -> (bool
             format!("{ready} of {wanted} scanners serve; {cause}"),
         ),
         None if wanted == 0 => (true, "Idle", "the pool is scaled to zero".to_owned()),
-        None => (true, "Running", format!("{ready} of {wanted} scanners serve")),
+        None if ready == 0 => (false, "Starting", format!("{wanted} scanners are starting: wait")),
+        None if ready < wanted => (
+            true,
+            "Running",
+            format!("{ready} scanners serve, and {} more are starting", wanted - ready),
+        ),
+        None => (true, "Running", format!("{ready} scanners serve")),
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn fenced(view: &ClusterView<'_>) -> Option<Stall> {
         message: format!(
             "another cluster has taken {} in the bucket, so this one refuses spans. First copy a volume, and save its unflushed \
              spans with `vivace salvage`. Then delete this cluster, or take the prefix back: kubectl delete pvc,pod -l {}, and \
-             once this condition says PrefixInUse or VolumesLost, kubectl tracing restore {name} --force",
+             once the reason is PrefixInUse or VolumesLost, kubectl tracing restore {name} --force",
             view.cluster.prefix,
             names::nodes_selector(name)
         ),
@@ -88,7 +88,7 @@ pub(super) fn storage_condition(observed: &Observed, failure_message: Option<&st
         None => (
             false,
             NOT_CHECKED,
-            "no node has checked the object store yet".to_owned(),
+            "no node has checked the object store yet: wait".to_owned(),
         ),
     }
 }

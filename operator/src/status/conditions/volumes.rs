@@ -1,13 +1,13 @@
 //! The condition `VolumesCanGrow`, about the most urgent volume; absent without `spec.persistence.maxSize`. Pure.
 
+use crds::ConditionType;
+
 use super::{Conditions, UNSEEN};
 use crate::apply::Applied;
 use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 use crate::plan::growth::{self, ClaimGrowth, Growth};
 use crate::quantity::written;
-
-const KIND: &str = "VolumesCanGrow";
 
 pub(super) fn condition(
     conditions: &mut Conditions<'_>,
@@ -20,7 +20,7 @@ pub(super) fn condition(
     };
     if let Some(refusal) = applied.growth_refusal() {
         return conditions.set(
-            KIND,
+            ConditionType::VolumesCanGrow,
             false,
             "GrowthRefused",
             format!("{refusal}; correct what it names"),
@@ -29,13 +29,13 @@ pub(super) fn condition(
     let volumes = growth::of(cluster, observed).into_iter();
     let Some(ClaimGrowth { name, claim, growth }) = volumes.max_by_key(|one| (one.growth, one.claim.requested_bytes))
     else {
-        return conditions.set_unknown(KIND, UNSEEN, "no pod has its volume yet");
+        return conditions.set_unknown(ConditionType::VolumesCanGrow, UNSEEN, "no pod has its volume yet");
     };
     let size = written(claim.requested_bytes);
     let (can_grow, reason, message) = match growth {
         Growth::Unknown => {
             let message = format!("the node on {name} does not report its usage");
-            return conditions.set_unknown(KIND, UNSEEN, message);
+            return conditions.set_unknown(ConditionType::VolumesCanGrow, UNSEEN, message);
         }
         Growth::HasRoom => (true, "RoomLeft", format!("all volumes have room; the largest has {size} of at most {max_size}")),
         Growth::Due(bytes) => (true, "Growing", grows(&name, &written(bytes))),
@@ -84,7 +84,7 @@ pub(super) fn condition(
             format!("{name} is three quarters full at spec.persistence.maxSize, {max_size}: raise that, or keep fewer spans"),
         ),
     };
-    conditions.set(KIND, can_grow, reason, message);
+    conditions.set(ConditionType::VolumesCanGrow, can_grow, reason, message);
 }
 
 fn grows(claim: &str, size: &str) -> String {

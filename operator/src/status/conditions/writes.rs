@@ -2,6 +2,8 @@
 //!
 //! The condition is present only while it is false: a node that does not answer reports no refusal, so silence proves nothing.
 
+use crds::ConditionType;
+
 use super::Conditions;
 use crate::admin::{Refusal, RefusalReason};
 use crate::observe::state::Observed;
@@ -42,6 +44,6 @@ pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &O
     // A node's message may name another tenant.
     let of_nodes = by_nodes(observed).filter(|_| tenant.is_none());
     if let Some((reason, message)) = of_nodes.or(of_tenant) {
-        conditions.set("WritesAccepted", false, &reason, message);
+        conditions.set(ConditionType::WritesAccepted, false, &reason, message);
     }
 }
