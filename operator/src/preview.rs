@@ -11,6 +11,7 @@ mod access;
 pub mod classes;
 pub mod deletion;
 mod fields;
+mod grafana;
 mod grants;
 mod limits;
 mod pods;
@@ -28,8 +29,10 @@ use serde_json::json;
 use crate::cluster::tenants::Candidate;
 use crate::cluster::{Cluster, Environment, Lookups, Problem, last_valid, pod_template};
 use crate::names;
+use crate::objects::Objects;
 use crate::observe::state::Observed;
-use crate::plan::{ClusterView, requested_restart};
+use crate::plan::{ClusterView, plan, requested_restart};
+use crate::token::Token;
 use crate::validate::validate;
 use crate::version;
 
@@ -42,11 +45,12 @@ pub struct Resources {
     pub senders: BTreeSet<String>,
 }
 
-/// The resources before or after an edit, with the result of their validation.
+/// The resources before or after an edit, with the results of validation and planning.
 #[derive(Clone, Copy)]
 struct Version<'a> {
     resources: &'a Resources,
     cluster: &'a Cluster,
+    objects: &'a Objects,
 }
 
 /// The kind of a [`Finding`]. All but `Note` make an edit destructive.
@@ -160,10 +164,10 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
         lookups,
         ..observed.clone()
     };
-    let former_hashes = before
+    let former_objects = before
         .as_ref()
         .ok()
-        .map(|before| pods::hashes(before, &observed))
+        .map(|before| objects(before, &observed))
         .transpose()?;
 
     observed.lookups.candidates.clone_from(&edited.tenants);
@@ -171,33 +175,36 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
         *observed.lookups.former_limits = before.settings.limits.clone();
     }
     let after = validate(&after_restart(&edited.cluster), &observed.lookups, &environment)?;
-    let new = Version {
-        resources: edited,
-        cluster: &after,
-    };
-    check(current, new, &observed)?;
+    check(current, edited, &after, &observed)?;
     // Without a valid spec nothing has run.
-    let (Ok(before), Some(former_hashes)) = (before, former_hashes) else {
+    let (Ok(before), Some(former_objects)) = (before, former_objects) else {
         return Ok(Preview {
             added_nodes: after.replicas,
             scanners: scanners::changes(None, &after, false),
             ..Preview::default()
         });
     };
+    let former_hashes = &former_objects.pod_hashes;
     for (name, pod) in &mut observed.pods {
         let mut hashes = former_hashes.iter();
         let own = hashes.find(|(group, _)| names::ordinal(&before.name, group, name).is_some());
         (pod.hash, pod.is_ready) = (own.map(|(_, hash)| hash.clone()), true);
     }
-    let restart = requested_restart(&ClusterView::new(&after, &observed, &former_hashes));
+    let restart = requested_restart(&ClusterView::new(&after, &observed, former_hashes));
     let is_restart_requested = restart.is_some();
     observed.saved.restarted_at = restart.or(observed.saved.restarted_at);
-    let mut preview = pods::preview(&before, &after, &observed)?;
-    preview.scanners = scanners::changes(Some(&before), &after, is_restart_requested);
     let old = Version {
         resources: current,
         cluster: &before,
+        objects: &former_objects,
     };
+    let new = Version {
+        resources: edited,
+        cluster: &after,
+        objects: &objects(&after, &observed)?,
+    };
+    let mut preview = pods::preview(old, new, &observed);
+    preview.scanners = scanners::changes(Some(&before), &after, is_restart_requested);
     for finding in findings(old, new) {
         preview.add(finding);
     }
@@ -206,6 +213,10 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
         .notes
         .extend(after.ineffective.iter().chain(tenants).map(Problem::to_string));
     Ok(preview)
+}
+
+fn objects(cluster: &Cluster, observed: &Observed) -> Result<Objects, Vec<Problem>> {
+    Ok(plan(cluster, observed, &mut Token::random)?.objects)
 }
 
 /// All effects but those on pods and volumes.
@@ -221,6 +232,7 @@ fn findings(old: Version<'_>, new: Version<'_>) -> Vec<Finding> {
         tenants::compare(old, new),
         access::compare(old, new),
         grants::compare(old, new),
+        grafana::compare(old, new),
         limits::compare(before, after, may_have_spans(&old.resources.cluster)),
         pods::of_replication(before, after),
         fields::compare("cluster", &json!(before.spec), &json!(after.spec)),
@@ -272,15 +284,15 @@ fn after_restart(resource: &TracingCluster) -> TracingCluster {
 
 /// Finds the faults that validation lets through: a forbidden version, a new mistake in the pod template, and an edited tenant
 /// that is invalid.
-fn check(current: &Resources, after: Version<'_>, observed: &Observed) -> Result<(), Vec<Problem>> {
+fn check(current: &Resources, edited: &Resources, after: &Cluster, observed: &Observed) -> Result<(), Vec<Problem>> {
     let running = observed.lookups.oldest_version.as_ref();
     let finalized = observed.saved.finalized_version.as_deref();
-    let refusal = running.and_then(|running| version::refused(running, &after.cluster.version, finalized));
+    let refusal = running.and_then(|running| version::refused(running, &after.version, finalized));
     let mut problems = Vec::from_iter(refusal.map(|message| Problem::new("spec.version", message)));
-    let template = &after.resources.cluster.spec.pod_template;
-    if *template != current.cluster.spec.pod_template && after.cluster.template_fault.is_some() {
+    let template = &edited.cluster.spec.pod_template;
+    if *template != current.cluster.spec.pod_template && after.template_fault.is_some() {
         problems.extend(pod_template::check("spec.podTemplate.spec", template).err());
     }
-    problems.extend(tenants::problems(current, after));
+    problems.extend(tenants::problems(current, edited, after));
     if problems.is_empty() { Ok(()) } else { Err(problems) }
 }

@@ -8,13 +8,12 @@ use crds::TracingClusterSpec;
 use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::exposure::ServiceType;
+use crds::cluster::security::AuthMode;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt as _};
-use settings::listen::SINGLE_TENANT;
 
 use super::Effect::{AccessEnds, ProtectionEnds, Unjudged};
 use super::{Finding, Version};
-use crate::cluster::Cluster;
 use crate::ledger::WRITE;
 use crate::names;
 
@@ -28,16 +27,10 @@ pub(super) fn compare(before: Version<'_>, after: Version<'_>) -> Vec<Finding> {
             findings.push(AccessEnds.of(sentence));
         }
     }
-    // A weaker mode has its own sentences.
+    // Both specs are compared under the new mode, because `of_modes` reports a weaker one.
     let with_new_mode = unguarded_entries(old, new.auth.access_mode());
     for entry in unguarded_entries(new, new.auth.access_mode()).difference(&with_new_mode) {
         findings.push(ProtectionEnds.of(format!("clients without a token can {entry}")));
-    }
-    for tenant in bypassed_views(after.cluster).difference(&bypassed_views(before.cluster)) {
-        if has_views(before.cluster, tenant) {
-            let sentence = format!("Grafana gets a data source for all spans of tenant {tenant}, which has views");
-            findings.push(ProtectionEnds.of(sentence));
-        }
     }
     findings
 }
@@ -56,8 +49,8 @@ fn of_modes(old: &TracingClusterSpec, new: &TracingClusterSpec) -> Vec<Finding> 
             _ => {}
         }
     }
-    if was == AccessMode::Observe && is == AccessMode::Open {
-        findings.push(Unjudged.of("tokens no longer name the tenant of a request"));
+    if old.auth.mode == AuthMode::None && new.auth.mode == AuthMode::Header && !is_required(was) {
+        findings.push(AccessEnds.of("clients without a token are refused unless they name a tenant in X-Scope-OrgID"));
     }
     findings
 }
@@ -100,9 +93,10 @@ fn of_selectors(old: &TracingClusterSpec, new: &TracingClusterSpec) -> Vec<Findi
     findings
 }
 
-/// The ends of sentences about what clients can do without a token, beyond the Services inside Kubernetes.
+/// The actions that need no token from outside Kubernetes or over UDP, each as the end of a sentence.
 fn unguarded_entries(spec: &TracingClusterSpec, mode: AccessMode) -> BTreeSet<String> {
-    let (exposure, receivers) = (&spec.exposure, &spec.receivers);
+    let exposure = &spec.exposure;
+    let receivers = &spec.receivers;
     let mut entries = BTreeSet::new();
     for (entry, is_open, has_queries) in [
         ("a node port", exposure.service.r#type != ServiceType::ClusterIP, true),
@@ -131,18 +125,4 @@ fn unguarded_entries(spec: &TracingClusterSpec, mode: AccessMode) -> BTreeSet<St
         }
     }
     entries
-}
-
-fn has_views(cluster: &Cluster, tenant: &str) -> bool {
-    let mut own = cluster.tenants.active().filter(|verdict| verdict.tenant_id == tenant);
-    !cluster.shows_all_spans(tenant, own.any(|verdict| verdict.has_views), None)
-}
-
-/// The tenants that have views, and whose spec asks for a data source with all spans all the same.
-fn bypassed_views(cluster: &Cluster) -> BTreeSet<&str> {
-    let asking = cluster.tenants.active();
-    let asking = asking.filter(|verdict| verdict.grafana.enabled == Some(true));
-    let own = (cluster.spec.grafana.datasource.enabled == Some(true)).then_some(SINGLE_TENANT);
-    let tenants = asking.map(|verdict| verdict.tenant_id.as_str()).chain(own);
-    tenants.filter(|tenant| has_views(cluster, tenant)).collect()
 }

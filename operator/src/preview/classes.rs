@@ -19,7 +19,7 @@ use Class::{Derived, Harmless, On, Reserved};
 pub enum Class {
     /// No value deletes data, cuts off a client or removes a protection. Pods may restart.
     Harmless,
-    /// The preview judges what the operator derives from the field: pods, volumes, settings, tenants or grants.
+    /// The preview judges what the operator derives from the field: pods, volumes, settings, tenants, grants or data sources.
     Derived,
     /// `spec.config` cannot change this setting, so the field of the spec that sets it is judged instead.
     Reserved,
@@ -108,9 +108,9 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("cluster.scanners.serviceAccount", "annotations create name", Harmless),
 
     // The bucket and the backup.
-    ("cluster.storage", "type", On(Any, Note, "the blocks move into the bucket, which cannot be reverted")),
+    ("cluster.storage", "type", On(Leaves("Filesystem"), Note, "the blocks move into the bucket, which cannot be reverted")),
     ("cluster.storage", "s3 gcs azure restoreFrom", Harmless),
-    ("cluster.storage", "prefix credentials", MAY_LOSE_BUCKET),
+    ("cluster.storage", "type prefix credentials", MAY_LOSE_BUCKET),
     ("cluster.storage", "recovery", On(Leaves("Automatic"), ProtectionEnds, "lost volumes are no longer rebuilt from the bucket without a command")),
     ("cluster.storage.s3", "bucket endpoint region forcePathStyle kmsKeyId", MAY_LOSE_BUCKET),
     ("cluster.storage.gcs", "bucket", MAY_LOSE_BUCKET),
@@ -198,9 +198,9 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("cluster.exposure.route", "otlpGrpcHost otlpHttpHost queryHost", MOVES_ADDRESS),
     ("cluster.exposure.networkPolicy", "enabled", On(SwitchedOff("true"), ProtectionEnds, "every pod can reach all ports of the nodes")),
     ("cluster.exposure.networkPolicy", "enabled", On(Becomes("true"), Unjudged, "the NetworkPolicy may block clients, or connections of the nodes")),
-    ("cluster.exposure.networkPolicy", "ingestFrom queryFrom", On(Narrowed, AccessEnds, "the NetworkPolicy admits fewer clients")),
+    ("cluster.exposure.networkPolicy", "ingestFrom queryFrom", On(Narrowed, AccessEnds, "the NetworkPolicy may admit fewer clients")),
     ("cluster.exposure.networkPolicy", "ingestFrom queryFrom", On(Removed, ProtectionEnds, "the NetworkPolicy admits every client")),
-    ("cluster.exposure.networkPolicy", "extraIngress", On(LosesItem, AccessEnds, "the NetworkPolicy admits fewer clients")),
+    ("cluster.exposure.networkPolicy", "extraIngress", On(LosesItem, AccessEnds, "the NetworkPolicy may admit fewer clients")),
     ("cluster.exposure.networkPolicy", "extraEgress", On(LosesItem, Unjudged, "the nodes may no longer reach a service that they need")),
 
     // Grafana's data sources are the way by which most readers come.
@@ -210,12 +210,12 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("cluster.grafana.api.caConfigMapRef cluster.grafana.api.tokenSecretRef", "key name", Harmless),
     ("cluster.grafana.correlations tenant.grafana.correlations", "logsDatasourceUid metricsDatasourceUid profilesDatasourceUid serviceMapDatasourceUid", Harmless),
     ("cluster.grafana.dashboards", "folder labels mode", Harmless),
-    ("cluster.grafana.datasource tenant.grafana", "enabled", On(Becomes("false"), AccessEnds, "Grafana loses a data source")),
-    ("cluster.grafana.datasource", "perTenant", On(Leaves("true"), AccessEnds, "Grafana loses the data sources of the tenants")),
-    ("cluster.grafana.datasource", "uid", On(Any, AccessEnds, "dashboards that name the former uid break")),
+    ("cluster.grafana.datasource tenant.grafana", "enabled", Derived),
+    ("cluster.grafana.datasource", "perTenant uid", Derived),
     ("cluster.grafana.datasource", "url", MAY_LOSE_GRAFANA),
     ("cluster.grafana.datasource", "editable isDefault jsonData name", Harmless),
     ("cluster.grafana.operator cluster.grafana.sidecar", "enabled", On(Becomes("Never"), AccessEnds, "a Grafana loses its data sources")),
+    ("cluster.grafana.operator cluster.grafana.sidecar", "enabled", On(Leaves("Always"), Unjudged, "Grafana may lose its data sources")),
     ("cluster.grafana.operator", "allowCrossNamespaceImport", On(Leaves("true"), AccessEnds, "a Grafana in another namespace loses its data sources")),
     ("cluster.grafana.operator", "instanceSelector", MAY_LOSE_GRAFANA),
     ("cluster.grafana.operator", "resyncPeriod", Harmless),

@@ -6,6 +6,7 @@ use crds::TracingCluster;
 use crds::cluster::access::AccessMode;
 use kube::ResourceExt as _;
 use settings::access::ANY_TENANT;
+use settings::listen::SINGLE_TENANT;
 use settings::{AccessSettings, Grant, JwtProof, Role};
 
 use super::Effect::{AccessEnds, ProtectionEnds, Unjudged};
@@ -111,10 +112,11 @@ fn admits_holders(new: &Grant, old: &Grant) -> bool {
 /// The ways in which the holders of a grant lose rights, or get to see or forge more.
 fn changes(old: &Grant, new: &Grant) -> Vec<(Effect, &'static str)> {
     let covers_all = |grant: &Grant| grant.tenants.iter().any(|tenant| tenant == ANY_TENANT);
-    // The grants of a cluster with one tenant name none.
-    let names_none = new.tenants.is_empty() && new.tenants_from.is_none();
-    let has_named = new.tenants_from == old.tenants_from && includes(&new.tenants, &old.tenants);
-    let loses_rights = !includes(&new.roles, &old.roles) || !(covers_all(new) || names_none || has_named);
+    let [former_tenants, tenants] = [old, new].map(named_tenants);
+    let has_named = new.tenants_from == old.tenants_from && includes(&tenants, &former_tenants);
+    let loses_rights = !includes(&new.roles, &old.roles) || !(covers_all(new) || has_named);
+    // A request without X-Scope-OrgID belongs to the tenant of its grant only if that has exactly one.
+    let needs_header = former_tenants.len() == 1 && !covers_all(old) && (tenants.len() > 1 || covers_all(new));
     let gains = |role: Role| new.roles.contains(&role) && !old.roles.contains(&role);
     let keeps = |role: Role| new.roles.contains(&role) && old.roles.contains(&role);
     let is_hidden = |key: &String| new.hide.iter().any(|wider| wildcard::covers(wider, key));
@@ -123,6 +125,11 @@ fn changes(old: &Grant, new: &Grant) -> Vec<(Effect, &'static str)> {
     let mut changes = Vec::new();
     let mut add = |applies: bool, effect, change| changes.extend(applies.then_some((effect, change)));
     add(loses_rights, AccessEnds, "loses a role or a tenant");
+    add(
+        needs_header,
+        Unjudged,
+        "gets several tenants, so its clients have to send X-Scope-OrgID",
+    );
     add(gains(Role::Read), ProtectionEnds, "may read spans");
     add(gains(Role::Admin), ProtectionEnds, "may read the nodes' status");
     if keeps(Role::Read) {
@@ -146,6 +153,14 @@ fn changes(old: &Grant, new: &Grant) -> Vec<(Effect, &'static str)> {
         "no longer sets the same resource attributes",
     );
     changes
+}
+
+/// The grants of a cluster with one tenant name none.
+fn named_tenants(grant: &Grant) -> Vec<&str> {
+    match grant.tenants.is_empty() && grant.tenants_from.is_none() {
+        true => vec![SINGLE_TENANT],
+        false => grant.tenants.iter().map(String::as_str).collect(),
+    }
 }
 
 fn includes<T: PartialEq>(all: &[T], some: &[T]) -> bool {

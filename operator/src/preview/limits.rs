@@ -78,7 +78,12 @@ fn of_limits(old: &Limits, new: &Limits, is_multitenant: bool) -> Vec<Finding> {
     let ended = ended_rules(old, new).into_iter();
     let of_table = fields::compare("config.limits.defaults", &in_effect(old), &in_effect(new));
     let ended = ended.map(|what| Effect::ProtectionEnds.of(what));
-    deleted.chain(ended).chain(of_table).collect()
+    let thinning = new.keep.iter().filter(|_| new.thins_after().is_some());
+    let mut rules = thinning.chain(&new.erase);
+    let unjudged = rules
+        .any(|query| selects_otherwise(query, old, new))
+        .then(|| Effect::Unjudged.of("keep or erase may select other traces by the new classification or prices"));
+    deleted.chain(ended).chain(unjudged).chain(of_table).collect()
 }
 
 /// The stored data that becomes due for deletion.
@@ -92,7 +97,7 @@ fn due(old: &Limits, new: &Limits) -> Vec<String> {
     }
     let thins_stored_spans = |age: &settings::Period| *age < old.retention && new.sample_percent() < 100.0;
     if let Some(age) = new.thins_after().filter(thins_stored_spans) {
-        let is_lost = |rule: &String| !new.keep.contains(rule) || selects_otherwise(rule, old, new);
+        let is_lost = |rule: &String| !new.keep.contains(rule);
         let keeps_less = new.sample_percent() < old.sample_percent() || old.keep.iter().any(is_lost);
         if keeps_less || old.thins_after().is_none_or(|former| age < former) {
             due.push(format!(
@@ -103,9 +108,6 @@ fn due(old: &Limits, new: &Limits) -> Vec<String> {
     match new.erase.iter().filter(|query| !old.erase.contains(query)).count() {
         0 => {}
         count => due.push(format!("traces that match {count} new queries of erase")),
-    }
-    if new.erase.iter().any(|query| selects_otherwise(query, old, new)) {
-        due.push("traces that erase selects by the new classification or prices".to_owned());
     }
     let budget = lowered(old.retention_bytes_max, new.retention_bytes_max);
     due.extend(budget.map(|budget| format!("a tenant's oldest spans beyond {budget}")));

@@ -1,22 +1,32 @@
-//! Runs the planner for the effects of an edit on pods and volumes, and judges the changes of replication.
+//! Forecasts the effects of an edit on pods and volumes, and judges the changes of replication.
 
 use crds::cluster::placement::VolumePolicy;
 
 use super::Effect::{ProtectionEnds, Unjudged};
-use super::{Finding, Preview};
-use crate::cluster::{Cluster, Problem};
+use super::{Finding, Preview, Version};
+use crate::cluster::Cluster;
 use crate::names;
 use crate::observe::state::Observed;
-use crate::plan::{ClusterView, Hashes, forecast, plan};
-use crate::token::Token;
+use crate::plan::{ClusterView, forecast};
 
-pub(super) fn hashes(cluster: &Cluster, observed: &Observed) -> Result<Hashes, Vec<Problem>> {
-    Ok(plan(cluster, observed, &mut Token::random)?.objects.pod_hashes)
-}
-
-pub(super) fn preview(before: &Cluster, after: &Cluster, observed: &Observed) -> Result<Preview, Vec<Problem>> {
-    let hashes = hashes(after, observed)?;
-    let forecast = forecast::of(&ClusterView::new(after, observed, &hashes));
+pub(super) fn preview(old: Version<'_>, new: Version<'_>, observed: &Observed) -> Preview {
+    let (before, after) = (old.cluster, new.cluster);
+    let [earlier, mut forecast] = [old, new].map(|version| {
+        forecast::of(&ClusterView::new(
+            version.cluster,
+            observed,
+            &version.objects.pod_hashes,
+        ))
+    });
+    // An earlier edit that is still under way must not fail every later preview, unless this one releases it or makes it worse.
+    let is_released = before.is_paused() && !after.is_paused();
+    let is_under_way = !earlier.removed.is_empty() || !earlier.replaced.is_empty();
+    let omits_earlier =
+        is_under_way && !is_released && before.spec.persistence.when_scaled == after.spec.persistence.when_scaled;
+    if omits_earlier {
+        forecast.removed.retain(|pod| !earlier.removed.contains(pod));
+        forecast.replaced.retain(|pod| !earlier.replaced.contains(pod));
+    }
     let claims = |pods: &[String]| Vec::from_iter(pods.iter().map(|pod| names::claim(pod)));
     let deletes =
         |cluster: &Cluster| cluster.spec.persistence.when_scaled == VolumePolicy::Delete && !cluster.is_single;
@@ -30,6 +40,7 @@ pub(super) fn preview(before: &Cluster, after: &Cluster, observed: &Observed) ->
     }
     let mut notes = forecast.held;
     for (applies, note) in [
+        (omits_earlier, "an earlier change is still removing or replacing nodes"),
         (after.is_paused(), "the cluster is paused, so all this waits"),
         (before.spec.hibernated && !after.spec.hibernated, "the nodes start"),
         (
@@ -39,7 +50,7 @@ pub(super) fn preview(before: &Cluster, after: &Cluster, observed: &Observed) ->
     ] {
         notes.extend(applies.then(|| note.to_owned()));
     }
-    Ok(Preview {
+    Preview {
         added_nodes: forecast.added,
         restarted_pods: if after.spec.hibernated {
             Vec::new()
@@ -51,7 +62,7 @@ pub(super) fn preview(before: &Cluster, after: &Cluster, observed: &Observed) ->
         deleted_claims,
         notes,
         ..Preview::default()
-    })
+    }
 }
 
 /// The findings about the copies of spans and of the ring, and about the connections between nodes.

@@ -24,17 +24,17 @@ fn verdicts_by_name(cluster: &Cluster) -> HashMap<String, &Verdict> {
 }
 
 /// The faults of the tenants that are new or have another spec.
-pub(super) fn problems(current: &Resources, after: Version<'_>) -> Vec<Problem> {
-    let (stored, edited) = (resources_by_name(current), resources_by_name(after.resources));
+pub(super) fn problems(current: &Resources, edited: &Resources, after: &Cluster) -> Vec<Problem> {
+    let (stored, edited) = (resources_by_name(current), resources_by_name(edited));
     let mut problems = Vec::new();
-    for verdict in &after.cluster.tenants.verdicts {
+    for verdict in &after.tenants.verdicts {
         let name = namespaced_name(verdict);
         let tenant = edited[&name];
         if stored.get(&name).is_some_and(|stored| stored.spec == tenant.spec) {
             continue;
         }
         let rejection = verdict.outcome.as_ref().err().map(|(_, message)| message.clone());
-        let problem = rejection.or_else(|| after.cluster.tenants.invalid_rule(verdict, tenant));
+        let problem = rejection.or_else(|| after.tenants.invalid_rule(verdict, tenant));
         problems.extend(problem.map(|message| Problem::new(format!("TracingTenant {name}"), message)));
     }
     problems
@@ -47,7 +47,8 @@ pub(super) fn compare(before: Version<'_>, after: Version<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for accepted in before.cluster.tenants.active() {
         let name = namespaced_name(accepted);
-        let (old, subject) = (stored[&name], format!("TracingTenant {name}"));
+        let old = stored[&name];
+        let subject = format!("TracingTenant {name}");
         let Some(new) = edited.get(&name) else {
             findings.push(AccessEnds.of(format!("{subject} is deleted")));
             if old.spec.deletion_policy == TenantDeletionPolicy::Delete {

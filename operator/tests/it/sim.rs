@@ -8,6 +8,7 @@
 //! bugs; the simulation must find each, which proves that the invariant it breaks is checked.
 
 mod edits;
+mod field_edits;
 mod moves;
 mod recovery;
 mod replacements;

@@ -11,7 +11,7 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::{Client, Error, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::revision::{API_VERSION, Id, Kind};
+use super::revision::{Id, Kind};
 use super::stored;
 use crate::api::add_nulls;
 use crate::refusal;
@@ -68,7 +68,8 @@ impl Admitter<'_> {
         let metadata = json!({
             "name": id.name, "namespace": id.namespace, "labels": manifest.labels(), "annotations": manifest.annotations(),
         });
-        let object = json!({"apiVersion": API_VERSION, "kind": id.kind.name(), "metadata": metadata, "spec": spec});
+        let version = manifest.types.as_ref().map(|types| &types.api_version);
+        let object = json!({"apiVersion": version, "kind": id.kind.name(), "metadata": metadata, "spec": spec});
         if let Self::DryRun(client) = self {
             match Box::pin(dry_run(client, id, object.clone(), stored)).await {
                 Ok(mut object) => {

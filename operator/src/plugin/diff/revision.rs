@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context as _, bail, ensure};
+use crds::TracingCluster;
+use kube::Resource as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
@@ -11,7 +13,6 @@ use super::files::{Document, Files, RENDER_FIRST};
 use super::gitops::Tool;
 use super::stored::Objects;
 
-pub(super) const API_VERSION: &str = "tracing.vivace.dev/v1alpha1";
 /// The fields whose text is a template or a pattern for another program.
 const VERBATIM: [&str; 5] = ["annotations", "jsonData", "pattern", "podTemplate", "url"];
 
@@ -46,11 +47,12 @@ impl Kind {
     fn of(object: &Value) -> anyhow::Result<Option<Self>> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let version = text(&object["apiVersion"]);
+        let served = TracingCluster::api_version(&());
         let values = &object["spec"]["values"]["cluster"];
         let kind = match (version.as_str(), text(&object["kind"]).as_str()) {
-            (API_VERSION, "TracingCluster") => Self::Cluster,
-            (API_VERSION, "TracingTenant") => Self::Tenant,
-            (_, kind @ ("TracingCluster" | "TracingTenant")) => bail!("a {kind} needs apiVersion: {API_VERSION}"),
+            (_, "TracingCluster") if version == served => Self::Cluster,
+            (_, "TracingTenant") if version == served => Self::Tenant,
+            (_, kind @ ("TracingCluster" | "TracingTenant")) => bail!("a {kind} needs apiVersion: {served}"),
             _ if version.starts_with(crds::GROUP) => {
                 bail!("{version} has only the kinds TracingCluster and TracingTenant")
             }

@@ -91,7 +91,7 @@ impl Stored {
         Ok(())
     }
 
-    /// Returns false if that is forbidden.
+    /// Returns false if RBAC forbids the list.
     async fn list_everywhere(&mut self, client: &Client, kind: Kind) -> Result<bool, kube::Error> {
         let is_listed = tolerate(&[403], self.list(client, kind, "").await)?.is_some();
         self.unlisted.extend((!is_listed).then_some(kind));

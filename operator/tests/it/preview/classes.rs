@@ -44,7 +44,8 @@ fn visit(path: &str, schema: &Value, known: &mut BTreeSet<String>, unclassified:
 
 #[test]
 fn every_field_has_a_class() {
-    let (mut known, mut unclassified) = (BTreeSet::new(), Vec::new());
+    let mut known = BTreeSet::new();
+    let mut unclassified = Vec::new();
     for (root, schema) in SCHEMAS.by_root() {
         visit(root, schema, &mut known, &mut unclassified);
     }

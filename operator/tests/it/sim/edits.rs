@@ -201,6 +201,35 @@ fn a_node_that_is_about_to_be_replaced_is_not_restarted() {
 }
 
 #[test]
+fn a_move_that_is_under_way_does_not_fail_the_next_preview() {
+    let mut operated = Operated::new(&json!({"replicas": 4}));
+    let manifest = operated.manifest.clone();
+    for spec in [
+        json!({"replicas": 3}),
+        json!({"topology": {"zones": ["a", "b", "c"]}}),
+        json!({"persistence": {"storageClassName": "fast"}}),
+    ] {
+        let mut previews_as_destructive = |before: Value, edit: Value| {
+            operated.manifest = manifest.clone();
+            merge(&mut operated.manifest, &json!({"spec": spec}));
+            merge(&mut operated.manifest, &json!({"spec": before}));
+            let current = operated.resources();
+            merge(&mut operated.manifest, &json!({"spec": edit}));
+            let preview = preview(&current, &operated.resources(), &operated.fake.observe());
+            preview.unwrap().is_destructive()
+        };
+        assert!(
+            !previews_as_destructive(json!({}), json!({"retention": {"default": "1y"}})),
+            "{spec}"
+        );
+        assert!(
+            previews_as_destructive(json!({"paused": true}), json!({"paused": false})),
+            "{spec}"
+        );
+    }
+}
+
+#[test]
 fn only_a_stricter_rule_is_destructive() {
     let reader = json!({"name": "reader", "roles": ["Read", "Write"]});
     let mut operated = Operated::new(&json!({
