@@ -8,6 +8,7 @@ mod argocd;
 mod chart;
 mod defaults;
 mod deletion;
+mod diff;
 mod examples;
 pub(crate) mod grafana;
 mod grafana_queries;
