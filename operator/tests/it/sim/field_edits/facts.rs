@@ -184,6 +184,7 @@ impl Facts {
             "the blocks of one deletion",
             settings.retention.drops_per_run_max.into(),
         );
+        self.add_at_least("the time for a last flush", settings.flush.stop_timeout.0.as_secs());
         self.add(settings.storage.probe, "a ready node has reached its bucket");
         self.add(!settings.wal.scrub_interval.0.is_zero(), "the logs are checked");
         let bucket = json!(settings.storage);
