@@ -221,6 +221,11 @@ async fn read(shared: Shared) {
         }
         let floor = shared.ledger.floor();
         let traces = shared.ledger.traces_of(TENANT);
+        // The load may begin with an empty ledger.
+        if traces.is_empty() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            continue;
+        }
         let id = traces[(mix(7, iteration) % traces.len() as u64) as usize];
         let tempo = shared.endpoints().reader();
         let response = match tokio::time::timeout(REQUEST_TIMEOUT, tempo.trace(id)).await {
