@@ -173,7 +173,7 @@ fn short_names_and_printer_columns_are_stable() {
         .collect();
     assert_eq!(
         columns.join(" "),
-        "Ready Desired Available Status Version Leader Shards-Degraded RF Storage Scanners Age"
+        "Ready Status Nodes Version Desired Available Leader Shards-Degraded RF Storage Scanners Age Message"
     );
 }
 
