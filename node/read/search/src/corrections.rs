@@ -43,7 +43,7 @@ use self::long_traces::LongTraceIndex;
 use self::measures::{CountsMeasure, DependenceMeasure, Measure, QUICK_COST_MAX};
 use self::outdated::Outdated;
 pub(crate) use self::overlap::Overlap;
-use self::overlap::cost_of;
+use self::overlap::{cost_of, cost_of_finding_traces};
 pub(crate) use self::planning::TailCounting;
 use crate::caches::shared_traces::PartKey;
 use crate::context::QueryContext;
@@ -242,7 +242,8 @@ impl<'a> Corrector<'a> {
                 None => of_merged.push(overlap),
             }
         }
-        if cost_of(&of_merged) > QUICK_COST_MAX.min(M::cost_max(self.limits())) {
+        let is_quick = cost_of(&of_merged) <= QUICK_COST_MAX.min(M::cost_max(self.limits()));
+        if !is_quick && cost_of_finding_traces(&of_merged) <= M::merged_cost_max(self.limits()) {
             of_merged = Box::pin(self.use_former(&**measure, of_merged, &mut found)).await;
         }
         // Each group is computed entirely or not at all, because a part of it would take time and leave the answer provisional.
@@ -289,7 +290,8 @@ impl<'a> Corrector<'a> {
     }
 
     /// Adds the corrections that were computed before the last merges, if they still hold or lack only recent spans. Returns the
-    /// other overlaps.
+    /// overlaps that change older times, with their traces. The catalog alone cannot tell that a large block shares no trace with
+    /// a large seam, so its estimate would often be far too high.
     async fn use_former<M: Measure>(
         &mut self,
         measure: &M,
@@ -298,13 +300,7 @@ impl<'a> Corrector<'a> {
     ) -> Vec<Overlap> {
         let finding = Vec::from_iter(overlaps.into_iter().map(|overlap| {
             let corrector = &*self;
-            Box::pin(async move {
-                let earlier_spans: u64 = overlap.sides[0].blocks.iter().map(|record| record.spans).sum();
-                match earlier_spans <= QUICK_COST_MAX && corrector.may_be_only_outdated(measure, &overlap) {
-                    true => corrector.with_traces(overlap.clone()).await.unwrap_or(overlap),
-                    false => overlap,
-                }
-            })
+            Box::pin(async move { corrector.with_traces(overlap.clone()).await.unwrap_or(overlap) })
         }));
         let overlaps: Vec<_> = futures::stream::iter(finding)
             .buffered(CONCURRENT_CORRECTIONS)
@@ -320,6 +316,7 @@ impl<'a> Corrector<'a> {
                 Some(outdated) if outdated.from_unix_nanos >= self.in_flight_from => {
                     self.use_outdated::<M>(overlap, outdated, found)
                 }
+                _ if self.is_in_flight(&overlap) => self.skip(&overlap),
                 _ => others.push(overlap),
             }
         }
@@ -355,10 +352,16 @@ impl<'a> Corrector<'a> {
         Ok(Some((overlap, cached)))
     }
 
+    /// Whether all spans of the overlap's own block are so recent that more are to be expected.
+    fn is_in_flight(&self, overlap: &Overlap) -> bool {
+        let own = overlap.own.as_ref();
+        own.is_some_and(|own| own.min_unix_nanos >= self.in_flight_from)
+    }
+
     fn skip(&mut self, overlap: &Overlap) {
         match &overlap.own {
             _ if overlap.is_unmerged => self.skip_spans_from(overlap.start_unix_nanos()),
-            Some(own) if own.min_unix_nanos >= self.in_flight_from => self.skip_spans_from(own.min_unix_nanos),
+            Some(own) if self.is_in_flight(overlap) => self.skip_spans_from(own.min_unix_nanos),
             _ => self.mark_from(overlap.start_unix_nanos()),
         }
     }

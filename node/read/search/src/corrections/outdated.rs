@@ -82,13 +82,6 @@ impl Corrector<'_> {
         }
     }
 
-    /// Whether a query should find the overlap's traces, although it does not compute their correction.
-    pub(super) fn may_be_only_outdated<M: Measure>(&self, measure: &M, overlap: &Overlap) -> bool {
-        let is_new = |own: &catalog::BlockRecord| own.arrived_unix_nanos() >= self.in_flight_from;
-        self.last_key(measure, overlap)
-            .is_some_and(|key| overlap.own.as_deref().is_some_and(is_new) || self.context.caches.get(&key).is_some())
-    }
-
     /// The block's last correction, if only the spans in its seams have changed since. A block without one counts as corrected
     /// for no span, if all these spans are recent.
     pub(super) fn outdated<M: Measure>(&self, measure: &M, overlap: &Overlap) -> Option<Outdated> {

@@ -178,3 +178,12 @@ pub(super) fn cost_of(overlaps: &[Overlap]) -> u64 {
     }
     rows_by_block.values().map(|rows| BLOCK_COST + rows).sum::<u64>() + SPAN_COST * split_spans
 }
+
+/// Estimates the work for finding the traces of these overlaps, in the same unit. It reads a filter or the trace ids of each block,
+/// and all rows of the seams.
+pub(super) fn cost_of_finding_traces(overlaps: &[Overlap]) -> u64 {
+    let unknown = overlaps.iter().filter(|overlap| overlap.traces.is_none());
+    let blocks = HashMap::<BlockId, _>::from_iter(unknown.flat_map(Overlap::blocks).map(|record| (record.id, record)));
+    let rows_of = |record: &BlockRecord| if record.is_seam() { record.spans } else { record.traces };
+    blocks.values().map(|record| BLOCK_COST + rows_of(record)).sum()
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::{RingTime, Settlement};
+use catalog::{RingTime, Settlement, SplitTraces};
 use classifier::origins::Origin;
 use counts::{Breakdown, MINUTE_NANOS, Plan};
 use query::budget::Budget;
@@ -163,6 +163,37 @@ async fn a_query_waits_for_the_correction_of_merged_blocks_that_it_would_skip_fo
         fixture.change_record(record.id, |record| record.level = 1);
     }
     assert_eq!(origins(&fixture).await, only_in_the_callee());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_block_that_shares_no_trace_with_a_large_seam_is_not_provisional() {
+    for seam_spans in [500_000, 3_000_000, 10_000_000] {
+        let mut fixture = super::flushed(&[server(0, 1, "pay")]).await;
+        let large = fixture.snapshot().await.blocks().next().unwrap().id;
+        add_large_seam(&mut fixture, large, seam_spans).await;
+        fixture.change_record(large, |record| {
+            record.level = 1;
+            record.spans = 100_000_000;
+            record.traces = 5_000_000;
+            record.split_traces = SplitTraces::All;
+        });
+        assert_eq!(origins(&fixture).await.1, Vec::<Reason>::new(), "{seam_spans}");
+    }
+}
+
+/// Flushes one span of another trace, and describes its block as a seam of this many spans.
+async fn add_large_seam(fixture: &mut Fixture, other_block: model::BlockId, spans: u64) {
+    fixture.send_body(&server(1, 1, "pay").body());
+    fixture.flush().await;
+    let snapshot = fixture.snapshot().await;
+    let flushed = snapshot.blocks().find(|record| record.id != other_block).unwrap();
+    fixture.change_record(flushed.id, |record| {
+        record.level = 1;
+        record.spans = spans;
+        record.traces = spans / 20;
+        record.split_traces = SplitTraces::All;
+        record.extent.settlement = Settlement::Seam { holders: Vec::new() };
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
