@@ -155,9 +155,7 @@ impl DaySum {
             sum.blocks.extend(blocks.iter().map(|block| (*block, flaws)));
             let Some(summary) = summary else { continue };
             if *sum.groups != *summary.groups {
-                let groups = summary.groups.iter();
-                let groups = groups.map(|group| projected(group, pipeline).filter(|_| suffices(group, pipeline)));
-                let groups: Vec<Option<Group>> = groups.collect();
+                let groups = counted_groups(&summary.groups, pipeline, series_of_rows)?;
                 let new = groups.iter().flatten().filter(|group| !series_of.contains_key(*group));
                 let new = Vec::from_iter(BTreeSet::from_iter(new));
                 if !new.is_empty() {
@@ -210,6 +208,30 @@ impl DaySum {
             + 192 * self.series.len()
             + 128 * self.groups.len()
     }
+}
+
+/// Each group as the pipeline sees it, or `None` if the pipeline cannot count it. The services are judged first, because most
+/// queries are about one service among hundreds.
+fn counted_groups(
+    groups: &[Group],
+    pipeline: &SummaryPipeline,
+    series_of_rows: SeriesOfRows<'_>,
+) -> query::Result<Vec<Option<Group>>> {
+    let by_service = Vec::from_iter(groups.chunk_by(|one, next| one.service == next.service));
+    let firsts = Vec::from_iter(by_service.iter().map(|groups| &groups[0]));
+    let selected = series_of_rows(&pipeline.selecting_services(), &table_of(&firsts, None)?)?;
+    let mut counted = Vec::with_capacity(groups.len());
+    for (groups, series) in by_service.into_iter().zip(selected) {
+        counted.extend(
+            groups
+                .iter()
+                .map(|group| match series.is_some() && suffices(group, pipeline) {
+                    true => projected(group, pipeline),
+                    false => None,
+                }),
+        );
+    }
+    Ok(counted)
 }
 
 /// Whether the group has every property that the pipeline needs.
