@@ -18,6 +18,7 @@ pub mod placement;
 pub mod policy;
 pub mod protocols;
 pub mod redaction;
+pub mod remote_clusters;
 pub mod rollouts;
 pub mod scanners;
 pub mod security;
@@ -216,6 +217,10 @@ pub struct TracingClusterSpec {
     /// Incident detection and notifications. Default: detection without notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incidents: Option<Box<incidents::Incidents>>,
+
+    /// The other clusters that a query may cover, such as those of other regions. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remote_clusters: Option<Box<remote_clusters::RemoteClusters>>,
 
     /// How long spans are kept.
     #[serde(default)]

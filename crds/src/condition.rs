@@ -38,7 +38,7 @@ condition_types! {
     // Secrets and access.
     SecretsReady, CertificatesReady, ClientTlsReady, AccessProtected, RedactionKeyReady, TenantsSynced,
     // Other systems.
-    GrafanaReady, LinksReady, PrometheusReady, SpanMetricsWritten, RolloutsPass, ObjectsRefused,
+    GrafanaReady, LinksReady, PrometheusReady, SpanMetricsWritten, RemoteClustersReachable, RolloutsPass, ObjectsRefused,
     // Advice about the spec.
     SpecIneffective, SpecOutdated, ConfigOverridden, PodTemplateIgnored,
     // Only a TracingTenant has these.

@@ -162,6 +162,15 @@ spec:
                               minLength: 1
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                               type: string
+                            remoteClusters:
+                              description: "The names in the cluster's remoteClusters.clusters that the role Read may query too, or all. Default: none. Change: live."
+                              items:
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                                type: string
+                              maxItems: 16
+                              type: array
                             resource:
                               additionalProperties:
                                 maxLength: 256
@@ -215,8 +224,8 @@ spec:
                           - message: "hide or resource or spans has no value: write one, or remove the key"
                             rule: >-
                               size(dyn(self)) == size([has(self.certificate), has(self.hide), has(self.jwt),
-                              has(self.name), has(self.resource), has(self.roles), has(self.spans),
-                              has(self.tenants), has(self.tenantsFrom)].filter(isSet, isSet))
+                              has(self.name), has(self.remoteClusters), has(self.resource), has(self.roles),
+                              has(self.spans), has(self.tenants), has(self.tenantsFrom)].filter(isSet, isSet))
                         maxItems: 64
                         type: array
                         x-kubernetes-list-map-keys:
@@ -3103,6 +3112,109 @@ spec:
                         type: boolean
                     type: object
                 type: object
+              remoteClusters:
+                description: "The other clusters that a query may cover, such as those of other regions. Default: none."
+                properties:
+                  clusters:
+                    description: "The clusters, at most 16 for each local tenant. Default: none. Change: live; rolling restart for a new Secret or ConfigMap."
+                    items:
+                      description: One tenant of another cluster.
+                      properties:
+                        allowPlaintext:
+                          description: "Allows a url with http://, over which the token and the answers travel unencrypted. Default: false. Change: live."
+                          type: boolean
+                        caConfigMapRef:
+                          description: "CAs that are trusted for its certificate. Default: the system's root CAs. Change: rolling restart; the ConfigMap's content is reloaded live."
+                          properties:
+                            key:
+                              default: ca.crt
+                              description: "Key in it. Default: ca.crt. Change: rolling restart."
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[-._a-zA-Z0-9]+$
+                              type: string
+                            name:
+                              description: "Name of the ConfigMap. Required. Change: rolling restart."
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        calledServices:
+                          description: "The services that one of the two clusters calls in the other. Their requests without a parent do not count as requests of users. Default: none. Change: live."
+                          items:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          maxItems: 64
+                          type: array
+                        localTenant:
+                          default: single-tenant
+                          description: "The id of the tenant in this cluster whose readers may query it. Default: single-tenant. Change: live."
+                          maxLength: 64
+                          minLength: 1
+                          type: string
+                        name:
+                          description: "Its name in requests and grants, and its value of resource.vivace.source. Required. Change: live."
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        tenant:
+                          description: "The id of the tenant to read there. Default: the only tenant of the token. Change: live."
+                          maxLength: 150
+                          minLength: 1
+                          type: string
+                        tokenSecretRef:
+                          description: "Key of a Secret with a token that may read there. Default: no token. Change: rolling restart; another token in the same Secret is reloaded live."
+                          properties:
+                            key:
+                              default: token
+                              description: "Key in it. Default: token. Change: live."
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[-._a-zA-Z0-9]+$
+                              type: string
+                            name:
+                              description: "Name of the Secret. Required. Change: live."
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        url:
+                          description: "The address of its query API. Required. Change: live."
+                          maxLength: 512
+                          pattern: ^https?://[^ ?#@]+$
+                          type: string
+                      required:
+                      - name
+                      - url
+                      - localTenant
+                      type: object
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    - localTenant
+                    x-kubernetes-list-type: map
+                  localName:
+                    default: local
+                    description: "The name of this cluster in requests, and its value of resource.vivace.source. Default: local. Change: live."
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  timeout:
+                    description: "The longest wait for a remote cluster. Default: 20s. Change: live."
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    type: string
+                type: object
               replicas:
                 description: "Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out where autoscaling.mode is Operator; with External, HPA or KEDA sets it through the scale subresource. Change: live, one node at a time; nodes are drained before they are removed."
                 format: int32
@@ -4430,11 +4542,11 @@ spec:
                 has(self.image), has(self.incidents), has(self.limits), has(self.links),
                 has(self.nodeSelector), has(self.observability), has(self.paused), has(self.persistence),
                 has(self.podTemplate), has(self.priorityClassName), has(self.query), has(self.raft),
-                has(self.receivers), has(self.replicas), has(self.replicationFactor),
-                has(self.resources), has(self.retention), has(self.rollouts), has(self.scanners),
-                has(self.serviceAccount), has(self.size), has(self.spanMetrics), has(self.storage),
-                has(self.tls), has(self.tolerations), has(self.topology), has(self.upgrade),
-                has(self.version)].filter(isSet, isSet))
+                has(self.receivers), has(self.remoteClusters), has(self.replicas),
+                has(self.replicationFactor), has(self.resources), has(self.retention), has(self.rollouts),
+                has(self.scanners), has(self.serviceAccount), has(self.size), has(self.spanMetrics),
+                has(self.storage), has(self.tls), has(self.tolerations), has(self.topology),
+                has(self.upgrade), has(self.version)].filter(isSet, isSet))
           status:
             default:
               observedGeneration: -1
@@ -4674,7 +4786,9 @@ spec:
                   description: A data source in Grafana.
                   properties:
                     grant:
-                      description: The grant whose view it shows.
+                      description: >-
+                        The grant whose view it shows; all.clusters for the data source that covers the
+                        remote clusters too.
                       maxLength: 1024
                       type: string
                     message:
@@ -5103,6 +5217,31 @@ spec:
                 maximum: 2147483647.0
                 minimum: -2147483648.0
                 type: integer
+              remoteClusters:
+                description: Whether the nodes reach each of spec.remoteClusters.clusters.
+                items:
+                  description: A remote cluster, as the nodes' last probes have found it.
+                  properties:
+                    localTenant:
+                      description: The tenant of this cluster that may query it.
+                      maxLength: 1024
+                      type: string
+                    message:
+                      description: The reason why a node cannot query it.
+                      maxLength: 1024
+                      type: string
+                    name:
+                      description: Its name in the spec.
+                      maxLength: 1024
+                      type: string
+                    state:
+                      description: Reachable, Unreachable or Unknown.
+                      maxLength: 1024
+                      type: string
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               replicas:
                 description: "Existing pods. Default: 0."
                 format: int32

@@ -183,6 +183,7 @@ pub struct Tempo {
     url: String,
     tenant: Option<String>,
     token: Option<String>,
+    clusters: Option<String>,
 }
 
 /// A trace from `/api/v2/traces/{id}`.
@@ -241,7 +242,15 @@ impl Tempo {
             url: url.to_owned(),
             tenant: tenant.map(str::to_owned),
             token: None,
+            clusters: None,
         })
+    }
+
+    /// Asks for these clusters with each request.
+    #[must_use]
+    pub fn with_clusters(self, names: &str) -> Self {
+        let clusters = Some(names.to_owned());
+        Self { clusters, ..self }
     }
 
     /// Sends this bearer token with each request.
@@ -259,6 +268,9 @@ impl Tempo {
         }
         if let Some(token) = &self.token {
             get = get.bearer_auth(token);
+        }
+        if let Some(names) = &self.clusters {
+            get = get.header("x-vivace-clusters", names);
         }
         strict::send(get).await.with_context(|| format!("GET {path}"))
     }

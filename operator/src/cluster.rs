@@ -12,6 +12,7 @@ pub mod pod_template;
 pub(crate) mod ports;
 pub mod privacy;
 pub(crate) mod ratchet;
+pub(crate) mod remote_clusters;
 pub mod retention_rules;
 pub mod scanners;
 pub mod secrets;
@@ -259,30 +260,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The first address of the web UI that `spec.exposure` has.
-    pub(crate) fn exposed_url(&self) -> Option<String> {
-        let crds::cluster::exposure::Exposure {
-            ingress,
-            route,
-            gateway,
-            ..
-        } = &self.spec.exposure;
-        if let Some(host) = ingress.host.as_ref().filter(|_| ingress.enabled && ingress.queries) {
-            let scheme = if ingress.tls_secret_name.is_some() {
-                "https"
-            } else {
-                "http"
-            };
-            return Some(format!("{scheme}://{host}"));
-        }
-        let of_route = route.query_host.as_ref().filter(|_| route.enabled);
-        let of_gateway = gateway
-            .hostnames
-            .iter()
-            .find(|host| gateway.enabled && gateway.queries && !host.contains('*'));
-        of_route.or(of_gateway).map(|host| format!("https://{host}"))
-    }
-
     /// Whether the spec has several tenants, and the nodes have yet to be restarted for that.
     pub(crate) fn awaits_tenancy(&self) -> bool {
         self.spec.auth.mode == AuthMode::Header && !self.serves_tenants
@@ -291,6 +268,10 @@ impl Cluster {
     /// `namespace/name` of the Secret with one of the cluster's own tokens.
     pub(crate) fn secret_id(&self, token: &str) -> String {
         format!("{}/{}", self.namespace, names::cluster_token(&self.name, token))
+    }
+
+    pub(crate) fn has_remote_clusters(&self, tenant: &str) -> bool {
+        !self.settings.remote_clusters.clusters_of(tenant).is_empty()
     }
 
     pub fn has_certificates(&self) -> bool {
@@ -389,6 +370,30 @@ pub(crate) fn checked<T: Default>(field: &str, value: Result<T, QuantityError>, 
         problems.push(Problem::new(field, error.to_string()));
         T::default()
     })
+}
+
+/// The first address of the web UI that `spec.exposure` has.
+pub(crate) fn exposed_url(spec: &TracingClusterSpec) -> Option<String> {
+    let crds::cluster::exposure::Exposure {
+        ingress,
+        route,
+        gateway,
+        ..
+    } = &spec.exposure;
+    if let Some(host) = ingress.host.as_ref().filter(|_| ingress.enabled && ingress.queries) {
+        let scheme = if ingress.tls_secret_name.is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        return Some(format!("{scheme}://{host}"));
+    }
+    let of_route = route.query_host.as_ref().filter(|_| route.enabled);
+    let of_gateway = gateway
+        .hostnames
+        .iter()
+        .find(|host| gateway.enabled && gateway.queries && !host.contains('*'));
+    of_route.or(of_gateway).map(|host| format!("https://{host}"))
 }
 
 /// The controller owner reference that the cluster's objects carry.

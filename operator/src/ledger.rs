@@ -54,6 +54,8 @@ pub const METRICS: &str = "metrics";
 pub const OPERATOR: &str = "operator";
 /// The token with which Prometheus reads the incidents of all tenants. No grant of the spec can have a dot in its name.
 pub const ALL_TENANTS: &str = "all.tenants";
+/// The token with which Grafana reads one tenant in all clusters. The token [`READ`] never gains remote clusters.
+pub const ALL_CLUSTERS: &str = "all.clusters";
 /// Up to this many tenants are scraped one by one, each with its own token.
 const SCRAPED_TENANTS_MAX: usize = 50;
 
@@ -144,6 +146,21 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
                 .then(|| own(name, &single, &[role])),
         );
     }
+    let for_all_clusters = |tenant: &str, grant: Grant| {
+        let restriction = Restriction {
+            remote_clusters: vec![settings::remote_clusters::ALL_CLUSTERS.to_owned()],
+            ..Restriction::default()
+        };
+        cluster
+            .has_remote_clusters(tenant)
+            .then_some(Grant { restriction, ..grant })
+    };
+    if cluster.client_tokens.contains(&READ) {
+        grants.extend(for_all_clusters(
+            SINGLE_TENANT,
+            own(ALL_CLUSTERS, &single, &[Role::Read]),
+        ));
+    }
     if shares_incident_scrape(cluster) {
         grants.push(own(
             ALL_TENANTS,
@@ -182,6 +199,10 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
             revoke: annotation(annotations, names::REVOKE_TOKEN),
         };
         grants.extend([of_tenant(WRITE, Role::Write), of_tenant(READ, Role::Read)]);
+        grants.extend(for_all_clusters(
+            &verdict.tenant_id,
+            of_tenant(ALL_CLUSTERS, Role::Read),
+        ));
         grants.extend(
             verdict
                 .grants

@@ -8,6 +8,7 @@
 //! Not here: the saved state ([`crate::observe::state::SavedState`]), which is written into the same status.
 
 pub mod events;
+mod remote_clusters;
 pub mod rollouts;
 pub mod status_writer;
 pub mod tenant_status;
@@ -123,6 +124,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         },
         tenants: Some(tenants(cluster, observed)),
         span_metrics: span_metrics::status(cluster, observed),
+        remote_clusters: remote_clusters::status(cluster, observed),
         ..TracingClusterStatus::default()
     };
     decision.saved.write(&mut status);

@@ -161,6 +161,7 @@ pub struct AccessGrant {
 
 // The limits of a grant within its tenants. A doc comment would become the description of every grant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct Restriction {
     /// The spans that the role Read shows: a TraceQL filter on resource attributes. With jwt, a literal "{claim.NAME}" stands
     /// for the values of a claim. Default: all spans. Change: live.
@@ -176,6 +177,13 @@ pub struct Restriction {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16, "additionalProperties" = {"type": "string", "minLength": 1, "maxLength": 256}))]
     pub resource: BTreeMap<String, String>,
+    /// The names in the cluster's remoteClusters.clusters that the role Read may query too, or all. Default: none. Change: live.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 16),
+        inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))
+    )]
+    pub remote_clusters: Vec<String>,
 }
 
 impl Restriction {

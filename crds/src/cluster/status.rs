@@ -138,6 +138,9 @@ part! {
         tenants: Option<TenantsStatus>,
         /// Metrics from spans, while they are generated.
         span_metrics: Option<SpanMetricsStatus>,
+        /// Whether the nodes reach each of spec.remoteClusters.clusters.
+        #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+        remote_clusters: Vec<RemoteClusterStatus>,
         /// The backup, with spec.backup.
         backup: Option<BackupStatus>,
         /// Rollouts of applications in their first hour, and failed ones; the worst first.
@@ -509,13 +512,27 @@ part! {
 }
 
 part! {
+    /// A remote cluster, as the nodes' last probes have found it.
+    pub struct RemoteClusterStatus {
+        /// Its name in the spec.
+        name: String,
+        /// The tenant of this cluster that may query it.
+        local_tenant: String,
+        /// Reachable, Unreachable or Unknown.
+        state: String,
+        /// The reason why a node cannot query it.
+        message: Option<String>,
+    }
+}
+
+part! {
     /// A data source in Grafana.
     pub struct DatasourceStatus {
         /// Where it is: operator, sidecar or the URL of a Grafana.
         target: String,
         /// The tenant whose spans it shows; * for the cluster's own.
         tenant: String,
-        /// The grant whose view it shows.
+        /// The grant whose view it shows; all.clusters for the data source that covers the remote clusters too.
         grant: Option<String>,
         /// Its uid.
         uid: String,

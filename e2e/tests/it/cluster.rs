@@ -12,7 +12,7 @@ mod load;
 mod members;
 mod metrics;
 mod namespaces;
-mod oracle;
+pub(crate) mod oracle;
 mod reader;
 mod recover;
 mod stop;

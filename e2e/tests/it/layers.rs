@@ -232,6 +232,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "classifier",
             "access",
+            "admin-protocol",
             "backend",
             "catalog",
             "lifecycle",
@@ -262,6 +263,23 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "wire",
         ],
     ),
+    (
+        "vivace-remote-clusters",
+        &[
+            "admin-protocol",
+            "backend",
+            "context",
+            "counts",
+            "incidents",
+            "model",
+            "process",
+            "query",
+            "search",
+            "settings",
+            "telemetry",
+            "wire",
+        ],
+    ),
     // The ports and the node are independent of each other.
     (
         "vivace-ports",
@@ -284,6 +302,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "query",
             "quoting",
             "redaction",
+            "remote-clusters",
             "rollouts",
             "root-causes",
             "self-tracing",

@@ -9,6 +9,7 @@
 //! | `smoke`, `bad_input`, `query_command` | one node | the `vivace` binary |
 //! | `abuse` | one node under ten times its limits | the binary |
 //! | `cluster` | several nodes, with faults of every kind; the rolling upgrade | the binary; root and strace for some |
+//! | `several_clusters` | queries that cover several clusters | the binary |
 //! | `crash` | a node killed repeatedly under load | the binary |
 //! | `rebuild` | recovery from the bucket after disk loss, and `vivace fsck` | the binary |
 //! | `releases` | the data directories, bucket and backup that each release has stored | the binary |
@@ -18,11 +19,12 @@
 //! | `self_tracing` | a node's traces of its own work | the binary |
 //! | `store_outage`, `store_refusals` | an unreachable or refusing object store | the binary; tools for some |
 //! | `tempo_clients` | the requests of Tempo's clients and Grafana | the binary |
-//! | `ui`, `ui_trace`, `ui_causes`, `ui_async`, `ui_history`, `ui_links`, `ui_requests`, `ui_sign_in`, `tutorial` | the web UI in a real browser | the binary, Chromium and its driver |
+//! | `ui`, `ui_trace`, `ui_causes`, `ui_async`, `ui_clusters`, `ui_history`, `ui_links`, `ui_requests`, `ui_sign_in`, `tutorial` | the web UI in a real browser | the binary, Chromium and its driver |
 //! | `ui_incidents` | the screens during consecutive faults | those, and libfaketime |
 //! | `operator` | the operator on etcd, kube-apiserver and kube-controller-manager | both binaries, tools |
 //! | `scenarios` | multi-node scenarios shared by `operator` and `real_node` | |
 //! | `real_node` | the operator on a full Kubernetes with kubelet and containerd | both binaries, tools, root |
+//! | `two_regions` | two TracingClusters that are connected as the manual describes | both binaries, tools, root, Chromium |
 //! | `gitops` | the manual's folder on one Kubernetes, and after its loss on another | both binaries, tools, root |
 //! | `collector` | OpenTelemetry Collector and telemetrygen | the binary, tools |
 //! | `prometheus` | remote write of span metrics | the binary, tools |
@@ -69,6 +71,7 @@ mod releases;
 mod s3;
 mod scenarios;
 mod self_tracing;
+mod several_clusters;
 mod smoke;
 mod store_outage;
 mod store_refusals;
@@ -76,10 +79,12 @@ mod stores;
 mod tempo_clients;
 mod tidy;
 mod tutorial;
+mod two_regions;
 mod ui;
 mod ui_agents;
 mod ui_async;
 mod ui_causes;
+mod ui_clusters;
 mod ui_counts;
 mod ui_filters;
 mod ui_history;

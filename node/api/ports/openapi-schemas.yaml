@@ -981,6 +981,7 @@ IncidentList:
     incidents: {type: array, items: {$ref: "#/components/schemas/Incident"}, description: The latest first.}
     recordedSince: {type: [integer, "null"], format: int64, description: "Unix seconds. Earlier incidents may have no record; with null, that holds for any time."}
     detection: {$ref: "#/components/schemas/Detection", description: Absent for a reader who gets no records.}
+    gaps: {type: array, items: {type: string}, description: The reasons why the records of some clusters are missing.}
 IncidentReport:
   type: object
   required: [incident, detection, markdown, html]
@@ -989,6 +990,7 @@ IncidentReport:
     detection: {anyOf: [{$ref: "#/components/schemas/Detection"}, {type: "null"}]}
     markdown: {type: string}
     html: {type: string}
+    gaps: {type: array, items: {type: string}, description: The reasons why the records of some clusters are missing.}
 Detection:
   type: object
   description: The state of the tenant's detection of incidents.
@@ -1008,6 +1010,7 @@ Incident:
   required: [id, formerIds, state, isRecovering, start, end, cause, impact, chart, services, exception, timeline, examples, isScrubbed]
   properties:
     id: {type: string}
+    source: {type: string, description: "The cluster that has recorded it, if the request names clusters."}
     formerIds: {type: array, items: {type: string}, description: Its ids while it was pending. They still find it.}
     state: {type: string, enum: [pending, open, resolved]}
     ending: {type: string, enum: [newBaseline, noRequests, superseded, expired], description: Why a resolved incident has ended. Absent if its requests have recovered.}
@@ -1429,10 +1432,23 @@ OpenApiDocument:
     components: {type: object, additionalProperties: true}
 
 # Web UI
+ClusterList:
+  type: object
+  required: [clusters]
+  properties:
+    clusters: {type: array, items: {$ref: "#/components/schemas/ListedCluster"}, description: This cluster first.}
+ListedCluster:
+  type: object
+  required: [name, isLocal, problem]
+  properties:
+    name: {type: string}
+    isLocal: {type: boolean}
+    problem: {type: [string, "null"], description: Why this node's last probe of the cluster has failed.}
 PageSettings:
   type: object
   required: [view, retention, thin_after, thinned_before_ms, prices, logs_url, links, search_range_max_seconds, metrics_range_max_seconds]
   properties:
+    clusters: {type: array, items: {type: string}, description: "The clusters that the reader may query, this one first. Absent if there is no other."}
     view: {type: array, items: {$ref: "#/components/schemas/ViewGrant"}, description: Empty for a reader who sees everything.}
     retention: {type: string, description: A duration such as `14d`.}
     thin_after: {type: [string, "null"], description: A duration; null without thinning.}

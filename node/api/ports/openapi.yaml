@@ -75,6 +75,7 @@ paths:
         - {name: span_pruning_min_spans, in: query, description: The smallest group that is folded., schema: &integer {type: integer}}
         - {name: span_pruning_max_parent_depth, in: query, description: Levels of parents that are folded too., schema: *integer}
         - *tenant
+        - &clusters {$ref: "#/components/parameters/clusters"}
         - &consistency {$ref: "#/components/parameters/consistency"}
       responses:
         "200":
@@ -88,7 +89,7 @@ paths:
       tags: [Traces]
       operationId: getTraceV1
       summary: A trace by its id, in the older format; 404 if there is none
-      parameters: [*traceID, *start, *end, *mode, *tenant, *consistency]
+      parameters: [*traceID, *start, *end, *mode, *tenant, *clusters, *consistency]
       responses:
         "200": {description: The trace., content: {application/protobuf: {}, application/json: {schema: {$ref: "#/components/schemas/TraceV1"}}}}
         "404": {description: There is no such trace. The response has no body.}
@@ -117,7 +118,7 @@ paths:
       tags: [Traces]
       operationId: diffTraces
       summary: The differences between two traces
-      parameters: [*tenant]
+      parameters: [*tenant, *clusters]
       requestBody:
         description: "`base` and `compare`, each with a `traceId`, and a `format`."
         required: true
@@ -161,6 +162,7 @@ paths:
         - {name: nanos, in: query, description: "Adds each trace's exact duration to its first spanset, as `trace:durationNanos`.", schema: *off}
         - &explain {name: explain, in: query, description: Returns the plan and the cost in place of the result., schema: *off}
         - *tenant
+        - *clusters
         - *consistency
       responses:
         "200":
@@ -187,6 +189,7 @@ paths:
         - *since
         - &limit {name: limit, in: query, description: The most names or values., schema: *count}
         - *tenant
+        - *clusters
         - *consistency
       responses:
         "200": {description: The names., content: {application/json: {schema: {$ref: "#/components/schemas/TagNames"}}}}
@@ -213,6 +216,7 @@ paths:
         - *since
         - *limit
         - *tenant
+        - *clusters
         - *consistency
       responses:
         "200": {description: The values., content: {application/json: {schema: {$ref: "#/components/schemas/TagValues"}}}}
@@ -230,6 +234,7 @@ paths:
         - *since
         - *limit
         - *tenant
+        - *clusters
         - *consistency
       responses:
         "200": {description: The values., content: {application/json: {schema: {$ref: "#/components/schemas/TagValuesV1"}}}}
@@ -249,6 +254,7 @@ paths:
         - &maxSeries {name: maxSeries, in: query, description: The most series., schema: *count}
         - *explain
         - *tenant
+        - *clusters
         - *consistency
       responses:
         "200":
@@ -263,7 +269,7 @@ paths:
       tags: [Metrics queries]
       operationId: queryInstant
       summary: One value for each series over the whole range
-      parameters: [*metricsQuery, *start, *end, *since, *maxSeries, *explain, *tenant, *consistency]
+      parameters: [*metricsQuery, *start, *end, *since, *maxSeries, *explain, *tenant, *clusters, *consistency]
       responses:
         "200":
           description: The series.
@@ -294,6 +300,7 @@ paths:
         - *since
         - &countsStep {name: step, in: query, description: "The length of a step, such as `1m`. Default: the whole range.", schema: *text}
         - *tenant
+        - *clusters
         - *consistency
       responses:
         "200": {description: The rows and totals., content: {application/json: {schema: {$ref: "#/components/schemas/Counts"}}}}
@@ -320,6 +327,7 @@ paths:
         - *since
         - *countsStep
         - *tenant
+        - *clusters
         - *consistency
       responses:
         "200": {description: The groups., content: {application/json: {schema: {$ref: "#/components/schemas/ErrorList"}}}}
@@ -341,6 +349,7 @@ paths:
         - *since
         - *countsStep
         - *tenant
+        - *clusters
         - *consistency
       responses:
         "200": {description: The group., content: {application/json: {schema: {$ref: "#/components/schemas/ErrorDetails"}}}}
@@ -444,6 +453,7 @@ paths:
         - *end
         - *since
         - *tenant
+        - *clusters
       responses:
         "200": {description: The records., content: {application/json: {schema: {$ref: "#/components/schemas/Incidents"}}}}
         default: *error
@@ -491,6 +501,25 @@ paths:
         - *tenant
       responses:
         "200": {description: "One sample with the value 1.", content: {application/json: {schema: {$ref: "#/components/schemas/CanaryMetric"}}}}
+        default: *error
+  /api/clusters:
+    get:
+      tags: [Several clusters]
+      operationId: listClusters
+      summary: The clusters that the reader may name in `X-Vivace-Clusters`
+      parameters: [*tenant]
+      responses:
+        "200": {description: This cluster and the remote ones., content: {application/json: {schema: {$ref: "#/components/schemas/ClusterList"}}}}
+        default: *error
+  /api/remote/v1/query:
+    post:
+      tags: [Several clusters]
+      operationId: answerCluster
+      summary: Answers a question of another cluster with a partial result; only nodes call it
+      parameters: [*tenant]
+      requestBody: {description: The question., required: true, content: {application/vnd.vivace.remote.v1+protobuf: *binary}}
+      responses:
+        "200": {description: The partial result., content: {application/vnd.vivace.remote.v1+protobuf: {}}}
         default: *error
   /api/usage:
     get:
@@ -687,6 +716,7 @@ components:
     end: {name: end, in: query, description: "The range's end, in the same forms.", schema: *text}
     since: {name: since, in: query, description: "In place of `start`: the range's length, such as `15m`.", schema: *text}
     tenant: {name: X-Scope-OrgID, in: header, description: "The tenant, where there are several; a query may name `a|b`.", schema: *text}
+    clusters: {name: X-Vivace-Clusters, in: header, description: "`all`, or names of clusters with commas. Without it, a request covers only the cluster that receives it.", schema: *text}
     consistency:
       name: X-Vivace-Consistency
       in: header

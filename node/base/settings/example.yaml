@@ -344,6 +344,13 @@ scanners: # the query pool; reloaded while the node runs
   cores_max: 0 # of all scanners that an autoscaler may start; 0: only connected scanners count
   spans_min: 2000000 # a smaller scan stays on the nodes
 
+remote_clusters: # the other clusters that a query may cover; reloaded while the node runs
+  local_name: local
+  timeout: 20s
+  clusters: [] # [{name: us, url: "https://traces.us.example.com", token_file: /etc/vivace/us-token}]
+  called_services: [] # the services that are called from another cluster
+  tenants: {} # acme: {clusters: [...], called_services: [...]}
+
 links: # from the web UI; reloaded while the node runs
   grafana_url: "" # https://grafana.example.com: spans, services and incidents link to their logs and metrics there
   logs_datasource: Loki # its uid or name in Grafana; "": no link

@@ -161,6 +161,7 @@ pub(crate) fn restricted(grant: Grant, restriction: &Restriction) -> Grant {
         spans: restriction.spans.clone(),
         hide: restriction.hide.clone(),
         resource: restriction.resource.clone(),
+        remote_clusters: restriction.remote_clusters.clone(),
         ..grant
     }
 }
@@ -180,11 +181,20 @@ fn restriction_problem(place: &str, roles: &[AccessRole], has_jwt: bool, restric
         }),
         ..NodeSettings::default()
     };
-    let fields = ["spans", "hide", "resource"]
-        .into_iter()
-        .filter(|_| *restriction != Restriction::default());
-    let mut problems =
-        fields.filter_map(|field| Some((field, first_problem(&settings, &format!("access.grants.0.{field}"))?.1)));
+    let fields = [
+        ("spans", "spans"),
+        ("hide", "hide"),
+        ("resource", "resource"),
+        ("remoteClusters", "remote_clusters"),
+    ]
+    .into_iter()
+    .filter(|_| *restriction != Restriction::default());
+    let mut problems = fields.filter_map(|(field, setting)| {
+        Some((
+            field,
+            first_problem(&settings, &format!("access.grants.0.{setting}"))?.1,
+        ))
+    });
     problems
         .next()
         .map(|(field, message)| Problem::new(format!("{place}.{field}"), message))

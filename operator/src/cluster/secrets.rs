@@ -8,8 +8,8 @@ use crds::cluster::storage::{SecretKeys, StorageType};
 use k8s_openapi::api::core::v1::PodSpec;
 
 use super::notifications::{Files, SourceKind};
-use super::pod_template;
 use super::span_metrics::{self, Source};
+use super::{pod_template, remote_clusters};
 
 /// The key of a Secret with the secret of a sign-in client.
 pub(crate) const CLIENT_SECRET: &str = "client-secret";
@@ -116,6 +116,9 @@ impl References {
             for file in Files::of(receiver).all().filter(|file| file.kind == SourceKind::Secret) {
                 self.add("incidents.receivers", file.object, &[file.key]);
             }
+        }
+        for file in remote_clusters::files(spec).filter(|file| file.kind == SourceKind::Secret) {
+            self.add("remoteClusters.clusters", file.object, &[file.key]);
         }
         let issuers = spec.auth.access.iter().flat_map(|access| &access.issuers);
         for name in issuers.filter_map(|issuer| issuer.sign_in.as_ref()?.client_secret_name.as_ref()) {

@@ -70,8 +70,7 @@ pub(super) fn alert(cluster: &Cluster) -> Alert {
 
 /// A template for the link to an incident, at the first address of the page that is exposed, or else at that of the Service.
 pub(super) fn link(cluster: &Cluster, given: &ObjectInputs) -> String {
-    let url = cluster
-        .exposed_url()
+    let url = crate::cluster::exposed_url(&cluster.spec)
         .unwrap_or_else(|| client_tls::query_url(cluster, given.client_ca.as_ref()));
     url + "/?start={{ $labels.since }}{{ with $labels.tenant }}&tenant={{ . | urlquery }}{{ end }}{{ with $labels.environment }}&env={{ . | urlquery }}{{ end }}"
 }

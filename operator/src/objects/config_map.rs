@@ -6,7 +6,7 @@
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Map, Value};
 use settings::links::LinkSettings;
-use settings::{NodeSettings, ScannerSettings, SpanMetricsSettings};
+use settings::{NodeSettings, RemoteClusterSettings, ScannerSettings, SpanMetricsSettings};
 
 use super::grafana::{Target, ui_links};
 use super::{ObjectInputs, config_map_of, metadata};
@@ -66,6 +66,8 @@ pub(super) fn file(settings: &NodeSettings) -> String {
     defaults["links"] = serde_json::to_value(LinkSettings::default()).expect("settings are plain data");
     defaults["span_metrics"] = serde_json::to_value(SpanMetricsSettings::default()).expect("settings are plain data");
     defaults["scanners"] = serde_json::to_value(ScannerSettings::default()).expect("settings are plain data");
+    defaults["remote_clusters"] =
+        serde_json::to_value(RemoteClusterSettings::default()).expect("settings are plain data");
     let different = difference(&defaults, &value(settings)).unwrap_or_else(|| Map::new().into());
     serde_saphyr::to_string(&different).expect("settings are plain data")
 }

@@ -47,6 +47,8 @@ pub struct Datasource {
     pub tenant: Option<String>,
     /// The grant whose view the data source shows.
     pub grant: Option<String>,
+    /// Whether its queries ask for the remote clusters too.
+    pub covers_all_clusters: bool,
     pub uid: String,
     pub name: String,
     pub url: String,
@@ -88,6 +90,10 @@ impl Datasource {
         if let Some(tenant) = &self.tenant {
             header("X-Scope-OrgID", self.uid.clone(), tenant.clone());
         }
+        if self.covers_all_clusters {
+            let all = settings::remote_clusters::ALL_CLUSTERS.to_owned();
+            header("X-Vivace-Clusters", format!("{}-clusters", self.uid), all);
+        }
         let key = format!("{}{TOKEN_KEY_SUFFIX}", self.uid);
         match &self.token {
             Some(token) if self.has_basic_auth() => secrets.push(SecretField {
@@ -100,6 +106,12 @@ impl Datasource {
             None => {}
         }
         secrets
+    }
+
+    /// Writes the names of the headers whose values are in [`Datasource::secrets`] into `jsonData`.
+    fn name_headers(&mut self) {
+        let headers = self.secrets().into_iter().filter_map(|secret| secret.header);
+        self.json_data.extend(headers.map(|(field, name)| (field, json!(name))));
     }
 
     /// The CA of the nodes' certificate. It is public, but Grafana expects it in `secureJsonData`.

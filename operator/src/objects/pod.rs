@@ -26,10 +26,12 @@ use super::pod_parts::{
 };
 use super::{ObjectInputs, account, add_common_metadata, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
-use crate::cluster::notifications::{Files, SourceKind};
+use crate::cluster::notifications::{File, Files, SourceKind};
 use crate::cluster::secrets::CLIENT_SECRET;
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
-use crate::cluster::{BACKUP_CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_FILES, REDACT_KEY, TLS, ports};
+use crate::cluster::{
+    BACKUP_CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_FILES, REDACT_KEY, TLS, ports, remote_clusters,
+};
 use crate::names;
 
 /// Termination grace period, in which a node finishes its requests, flushes if it has to, and transfers its leaderships.
@@ -51,6 +53,7 @@ const ISSUER_CA_FOLDER: &str = "/etc/vivace/issuer-ca";
 const BACKUP_KEYS: &str = "backup-credentials";
 /// Volume with the URLs of the receivers of notifications.
 const NOTIFICATIONS: &str = "notifications";
+const REMOTE_CLUSTERS: &str = "remote-clusters";
 /// Volume with the remote-write credentials.
 const RECEIVERS: &str = "span-metrics";
 
@@ -243,6 +246,7 @@ fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
             CONFIG_VOLUME => CONFIG,
             BACKUP_KEYS => BACKUP_CREDENTIALS,
             NOTIFICATIONS => NOTIFICATION_FILES,
+            REMOTE_CLUSTERS => remote_clusters::FOLDER,
             PEER_TLS => TLS,
             client_tls::VOLUME => client_tls::FOLDER,
             client_tls::CLIENT_CA => client_tls::CLIENT_CA_FOLDER,
@@ -293,7 +297,12 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         .as_ref()
         .and_then(|backup| backup.storage.credentials.as_ref());
     volumes.extend(backup_keys.map(|keys| optional(secret_volume(BACKUP_KEYS, keys.secret_ref.name.clone()))));
-    volumes.extend(notification_files(cluster));
+    let receivers = cluster.spec.incidents.iter().flat_map(|incidents| &incidents.receivers);
+    volumes.extend(optional_files(
+        NOTIFICATIONS,
+        receivers.flat_map(|receiver| Files::of(receiver).all()),
+    ));
+    volumes.extend(optional_files(REMOTE_CLUSTERS, remote_clusters::files(&cluster.spec)));
     // Without this Secret a node still answers queries, and takes the spans that need no hash.
     let key = cluster.spec.limits.redact_key_secret_name.clone();
     volumes.extend(key.map(|name| optional(secret_volume(names::REDACT_KEY_VOLUME, name))));
@@ -340,10 +349,8 @@ fn issuer_authorities(cluster: &Cluster) -> Option<Volume> {
     })
 }
 
-/// The files of the receivers. Without a Secret or a ConfigMap only that receiver's notifications fail.
-fn notification_files(cluster: &Cluster) -> Option<Volume> {
-    let receivers = cluster.spec.incidents.iter().flat_map(|incidents| &incidents.receivers);
-    let files = receivers.flat_map(|receiver| Files::of(receiver).all());
+/// A volume with these files. Without one of the Secrets or ConfigMaps, only the receiver or remote cluster that needs it fails.
+fn optional_files<'a>(volume: &str, files: impl Iterator<Item = File<'a>>) -> Option<Volume> {
     let sources = Vec::from_iter(files.map(|file| {
         let name = file.object.to_owned();
         let items = Some(vec![KeyToPath {
@@ -360,7 +367,7 @@ fn notification_files(cluster: &Cluster) -> Option<Volume> {
         projection
     }));
     (!sources.is_empty()).then(|| Volume {
-        name: NOTIFICATIONS.to_owned(),
+        name: volume.to_owned(),
         projected: Some(ProjectedVolumeSource {
             default_mode: FILE_MODE,
             sources: Some(sources),

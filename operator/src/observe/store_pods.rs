@@ -13,8 +13,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Client;
 use kube::api::{Api, ListParams};
 
-use crate::cluster::Cluster;
 use crate::cluster::span_metrics::all_receivers;
+use crate::cluster::{Cluster, remote_clusters};
 use crate::objects::endpoint::{Endpoint, StorePods, endpoint};
 use crate::refusal::tolerate;
 
@@ -67,7 +67,7 @@ pub(crate) async fn store(client: &Client, cluster: &Cluster) -> Result<StorePod
     }
 }
 
-/// The ports of remote-write receivers, token issuers, proxies and the backup's store, with the pods behind them.
+/// The ports of remote-write receivers, token issuers, remote clusters, proxies and the backup's store, with the pods behind them.
 pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<(i32, StorePods)>, kube::Error> {
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
     let urls = issuers.flat_map(|issuer| {
@@ -80,7 +80,8 @@ pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<
         of_s3.chain(backup.storage.azure.iter().flat_map(|azure| &azure.endpoint))
     });
     let proxies = proxies(&cluster.spec.pod_template);
-    let others = urls.chain(backup).chain(&proxies).filter_map(|url| {
+    let remote = remote_clusters::entries(&cluster.spec).map(|entry| &entry.url);
+    let others = urls.chain(remote).chain(backup).chain(&proxies).filter_map(|url| {
         let url = reqwest::Url::parse(url).ok()?;
         Some((url.host_str()?.to_owned(), url.port_or_known_default()?))
     });

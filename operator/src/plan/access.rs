@@ -103,6 +103,13 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
     let mut settings = ledger.settings(mode, &grants);
     let issuer = observed.service_accounts.as_ref();
     let jwt = jwt::add(&mut settings, cluster, &observed.lookups.candidates, issuer);
+    if !cluster.runs_0_7 {
+        // Nodes of 0.6 refuse a grant with this field.
+        settings
+            .grants
+            .iter_mut()
+            .for_each(|grant| grant.remote_clusters.clear());
+    }
     let (have, of) = in_force(&settings, observed);
     let is_in_force = of > 0 && have == of;
     let of_clients = grants

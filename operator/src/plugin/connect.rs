@@ -2,6 +2,8 @@
 //! contents. It takes only the key `token` from a token's Secret, because a user's own Secret has no other. Every configuration
 //! uses TLS, unless the cluster has none.
 
+mod remote_cluster;
+
 use anyhow::bail;
 use clap::ValueEnum;
 use crds::cluster::client_tls::ClientTlsMode;
@@ -10,7 +12,7 @@ use kube::Api;
 use quoting::shell;
 
 use super::session::Session;
-use super::target::{Encryption, Target};
+use super::target::{Encryption, QueryAccess, Target};
 use crate::ledger::{METRICS, READ, WRITE};
 use crate::names;
 use crate::objects::client_tls::{CA_KEY, CLIENT_FOLDER};
@@ -29,19 +31,21 @@ pub enum Client {
     Prometheus,
     /// Queries by hand
     Curl,
+    /// Another Vivace cluster, whose queries are to cover this one
+    Cluster,
 }
 
 impl Session {
     pub async fn connect(&self, tenant: &str, client: Client) -> anyhow::Result<String> {
         let (mut target, access) = self.target(tenant).await?;
-        if access.is_open {
+        if access.is_open && client != Client::Cluster {
             let cluster = target.cluster;
             bail!("{cluster} requires no tokens: `kubectl tracing status {cluster}` shows where spans and queries go");
         }
         if target.encryption == Encryption::None {
             target.encryption = self.future_encryption(&target, access.client_tls).await;
         }
-        Ok(text(&target, client))
+        Ok(text(&target, &access, client))
     }
 
     /// The encryption of a target that has no ConfigMap with a CA. A configuration outlasts the start of its cluster, so a CA that
@@ -67,13 +71,14 @@ impl Session {
 }
 
 /// The configuration snippet for `client`.
-fn text(target: &Target, client: Client) -> String {
+fn text(target: &Target, access: &QueryAccess, client: Client) -> String {
     let snippet = match client {
         Client::Sdk => sdk(target),
         Client::Collector => collector(target),
         Client::Grafana => grafana(target),
         Client::Prometheus => prometheus(target),
         Client::Curl => curl(target),
+        Client::Cluster => remote_cluster::text(target, access),
     };
     match target.encryption {
         Encryption::None => format!(
@@ -277,7 +282,7 @@ mod tests {
             encryption: Encryption::Known,
             tenant: Some(("web".to_owned(), "shop".to_owned())),
         };
-        let text = text(&target, Client::Curl);
+        let text = text(&target, &QueryAccess::default(), Client::Curl);
         assert_eq!(text.lines().count(), 3, "{text}");
         assert!(text.contains(" -n 'a; id' $'service/main\\012id #"), "{text}");
     }
@@ -298,6 +303,7 @@ mod tests {
             (Client::Grafana, "trt-shop-read", "trc-main-read"),
             (Client::Prometheus, "trc-main-metrics", "trc-main-metrics"),
             (Client::Curl, "trt-shop-read", "trc-main-read"),
+            (Client::Cluster, "trt-shop-read", "trc-main-read"),
         ] {
             let encryptions = [Encryption::None, Encryption::Known, Encryption::Own].into_iter();
             let targets = encryptions.flat_map(|encryption| {
@@ -305,7 +311,7 @@ mod tests {
                 [of_tenant, (of(encryption, None), of_cluster)]
             });
             for (target, secret) in targets {
-                let text = text(&target, client);
+                let text = text(&target, &QueryAccess::default(), client);
                 assert!(text.contains(secret), "{text}");
                 let is_encrypted = target.encryption != Encryption::None;
                 let uses_https = text.contains("https:") || text.contains("scheme: https");
@@ -313,7 +319,7 @@ mod tests {
                 assert_eq!(text.contains("plain text"), !is_encrypted);
                 let mounts_ca = text.contains(if client == Client::Sdk { CLIENT_FOLDER } else { CA_KEY });
                 assert_eq!(mounts_ca, target.encryption == Encryption::Own, "{text}");
-                if client != Client::Curl {
+                if ![Client::Curl, Client::Cluster].contains(&client) {
                     for document in text.split("---\n") {
                         let parsed: Value = serde_saphyr::from_str(document).unwrap();
                         assert!(parsed.is_object(), "{document}");

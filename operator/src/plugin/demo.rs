@@ -187,6 +187,7 @@ mod tests {
             tenant: Some(("team".to_owned(), "shop".to_owned())),
         };
         let access = QueryAccess {
+            exposed_url: None,
             kube: Default::default(),
             tenant_id: Some("shop-1".to_owned()),
             authority: None,

@@ -11,6 +11,7 @@ use quoting::shell;
 
 use super::kubeconfig::KubeFlags;
 use super::session::Session;
+use crate::cluster::exposed_url;
 use crate::cluster::tenants::tenant_id;
 use crate::ledger::READ;
 use crate::names;
@@ -42,7 +43,7 @@ pub(super) struct Target {
 }
 
 /// The parts of a request that a [`Target`] does not name.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct QueryAccess {
     pub(super) kube: KubeFlags,
     /// `None` for a single-tenant cluster.
@@ -53,6 +54,8 @@ pub(super) struct QueryAccess {
     pub(super) is_open: bool,
     /// `None` if the caller may not read the cluster.
     pub(super) client_tls: Option<ClientTlsMode>,
+    /// The address of the queries outside Kubernetes.
+    pub(super) exposed_url: Option<String>,
 }
 
 impl Target {
@@ -136,6 +139,7 @@ impl Session {
             authority: authority.and_then(|authority| authority.data?.remove(CA_KEY)),
             is_open,
             client_tls: mode,
+            exposed_url: spec.as_ref().and_then(exposed_url),
         };
         let otlp = spec.map(|spec| spec.receivers.otlp).unwrap_or_default();
         let target = Target {

@@ -56,6 +56,11 @@ const MAY_LOSE_BUCKET: Class = On(Any, Unjudged, "the nodes may lose their bucke
 const MAY_LOSE_BACKUP: Class = On(Any, Unjudged, "the nodes may lose their backup");
 const MAY_LOSE_GRAFANA: Class = On(Any, Unjudged, "Grafana may lose its data sources");
 const MAY_REFUSE_JWTS: Class = On(Any, Unjudged, "the JWTs of an issuer may be refused");
+const CHANGES_REMOTE_CLUSTER: Class = On(
+    Any,
+    Unjudged,
+    "readers may lose a remote cluster, or see other spans of it",
+);
 const MAY_REFUSE_SPANS: Class = On(Tightened, Unjudged, "senders that reach the lower limit lose spans");
 const LIMITS_QUERIES: Class = On(Tightened, Note, "queries that reach the lower limit fail or are cut");
 const CLOSES_PORT: Class = On(SwitchedOff("true"), AccessEnds, "the port closes for its clients");
@@ -153,7 +158,7 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("cluster.auth.tenancy", "maxTenants", MAY_REFUSE_SPANS),
     ("cluster.auth.tenancy", "adopt", On(GainsItem, ProtectionEnds, "another namespace gets the existing spans of a tenant")),
     ("cluster.auth.access", "mode senderNamespaceSelector issuers", Derived),
-    ("cluster.auth.access.grants tenant.access.grants", "hide name resource roles spans", Derived),
+    ("cluster.auth.access.grants tenant.access.grants", "hide name remoteClusters resource roles spans", Derived),
     ("cluster.auth.access.grants", "tenants tenantsFrom", Derived),
     ("cluster.auth.access.grants.certificate", "dns uri", Derived),
     ("cluster.auth.access.grants.jwt tenant.access.grants.jwt tenant.access.readers", "claims issuer subject", Derived),
@@ -224,6 +229,13 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("tenant.grafana", "name", Harmless),
 
     // Metrics, notifications and links are made from spans, and change none.
+    ("cluster.remoteClusters", "timeout", LIMITS_QUERIES),
+    ("cluster.remoteClusters", "localName", On(Replaced, AccessEnds, "requests that name this cluster are refused")),
+    ("cluster.remoteClusters", "clusters", On(Removed, AccessEnds, "readers lose a remote cluster")),
+    ("cluster.remoteClusters.clusters", "name calledServices", Harmless),
+    ("cluster.remoteClusters.clusters", "url localTenant tenant", CHANGES_REMOTE_CLUSTER),
+    ("cluster.remoteClusters.clusters.tokenSecretRef cluster.remoteClusters.clusters.caConfigMapRef", "key name", CHANGES_REMOTE_CLUSTER),
+    ("cluster.remoteClusters.clusters", "allowPlaintext", On(Becomes("true"), ProtectionEnds, "a token and spans may travel without TLS")),
     ("cluster.links", "name pages url", Harmless),
     ("cluster.rollouts tenant.rollouts", "workloads", Harmless),
     ("cluster.observability", "logFormat logLevel", Harmless),
@@ -258,7 +270,7 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("annotations", "rebuild-from-bucket", On(Any, DataDeleted, "the spans that are not in the bucket yet")),
 
     // The nodes' settings, whether they come from the spec or from `spec.config`.
-    ("config", "access cluster incidents links node tenancy", Reserved),
+    ("config", "access cluster incidents links node remote_clusters tenancy", Reserved),
     ("config", "backup", Derived),
     ("config.backup", "restore retention role storage suspended take_over verify_period", Reserved),
     ("config.backup", "interval", On(Raised, ProtectionEnds, "the newest snapshot lacks more spans")),

@@ -7,6 +7,7 @@ use crds::cluster::access::AccessMode;
 use kube::ResourceExt as _;
 use settings::access::ANY_TENANT;
 use settings::listen::SINGLE_TENANT;
+use settings::remote_clusters::ALL_CLUSTERS;
 use settings::{AccessSettings, Grant, JwtProof, Role};
 
 use super::Effect::{AccessEnds, ProtectionEnds, Unjudged};
@@ -135,6 +136,16 @@ fn changes(old: &Grant, new: &Grant) -> Vec<(Effect, &'static str)> {
     if keeps(Role::Read) {
         add(covers_all(new) && !covers_all(old), ProtectionEnds, "reads all tenants");
         add(new.jwt != old.jwt, ProtectionEnds, "admits more readers");
+        let reads_clusters_of = |one: &Grant, other: &Grant| {
+            one.remote_clusters.iter().any(|name| name == ALL_CLUSTERS)
+                || includes(&one.remote_clusters, &other.remote_clusters)
+        };
+        add(
+            !reads_clusters_of(old, new),
+            ProtectionEnds,
+            "reads more remote clusters",
+        );
+        add(!reads_clusters_of(new, old), AccessEnds, "loses a remote cluster");
         add(
             !old.hide.iter().all(is_hidden),
             ProtectionEnds,

@@ -7,6 +7,7 @@ use kube::ResourceExt as _;
 
 use super::Effect::{AccessEnds, Unjudged};
 use super::{Finding, Resources};
+use crate::cluster::remote_clusters;
 use crate::cluster::secrets::references;
 use crate::names;
 
@@ -52,7 +53,7 @@ pub fn of_config_map(current: &Resources, namespace: &str, name: &str) -> Vec<Fi
         .collect()
 }
 
-/// The ConfigMaps with the CAs of the bucket, of clients and of issuers, each after the field that names it.
+/// The ConfigMaps with the CAs of the bucket, of clients, of issuers and of remote clusters, each after the field that names it.
 fn authorities(spec: &TracingClusterSpec) -> impl Iterator<Item = (&'static str, &str)> {
     let of_bucket = spec
         .storage
@@ -64,7 +65,9 @@ fn authorities(spec: &TracingClusterSpec) -> impl Iterator<Item = (&'static str,
     let of_clients = of_clients.map(|map| ("clientTls.clientCaRef", map));
     let issuers = spec.auth.access.iter().flat_map(|access| &access.issuers);
     let of_issuers = issuers.filter_map(|issuer| Some(("auth.access.issuers", issuer.ca_config_map_ref.as_ref()?)));
-    let all = of_bucket.chain(of_clients).chain(of_issuers);
+    let of_remote = remote_clusters::entries(spec).flat_map(|entry| &entry.ca_config_map_ref);
+    let of_remote = of_remote.map(|map| ("remoteClusters.clusters", map));
+    let all = of_bucket.chain(of_clients).chain(of_issuers).chain(of_remote);
     all.map(|(field, map)| (field, map.name.as_str()))
 }
 

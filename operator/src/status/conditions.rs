@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use objects::{grafana_condition, pod_template_condition, prometheus_condition, refused_condition};
 use raft::raft_conditions;
 
-use super::{erasure, hibernation, span_metrics, synced};
+use super::{erasure, hibernation, remote_clusters, span_metrics, synced};
 use crate::apply::Applied;
 use crate::cluster::secrets::Reference;
 use crate::cluster::{Cluster, Problem};
@@ -166,6 +166,7 @@ pub(super) fn conditions_of(
     client_tls_condition(conditions, cluster, observed);
     recovery::condition(conditions, cluster, applied.access());
     span_metrics::condition(conditions, cluster, observed);
+    remote_clusters::condition(conditions, cluster, observed);
     autoscaling_condition(conditions, view);
     scanners::condition(conditions, view);
     config_condition(conditions, cluster);

@@ -221,6 +221,7 @@ fn of_condition(before: &[Condition], condition: &Condition) -> Option<NewEvent>
         ScannersReady if ["NoScanner", "NoCertificate", "PodsNotStarted"].contains(&reason) => {
             (true, reason, "Observe")
         }
+        RemoteClustersReachable if reason == "Unreachable" => (true, "RemoteClusterUnreachable", "Observe"),
         ScalingLimited if reason != "SignalsMissing" => (true, reason, "Plan"),
         Restored => (!is_true && reason != "Copying", reason, "Restore"),
         Ready if is_true => (false, "Ready", "Observe"),

@@ -22,7 +22,10 @@ pub(super) fn settings(cluster: &Cluster) -> IncidentSettings {
     settings.enabled = wanted.enabled.unwrap_or(true);
     settings.receivers = wanted.receivers.iter().map(receiver).collect();
     if !settings.receivers.is_empty() {
-        let url = wanted.external_url.clone().or_else(|| cluster.exposed_url());
+        let url = wanted
+            .external_url
+            .clone()
+            .or_else(|| crate::cluster::exposed_url(&cluster.spec));
         settings.external_url = Some(url.unwrap_or_else(|| service_url(cluster)));
     }
     settings

@@ -16,7 +16,7 @@ use settings::span_metrics::{CLUSTER_LABEL, SpanMetricsSettings};
 use settings::{ByteSize, NodeSettings};
 
 use super::{buckets, protocols};
-use crate::cluster::{Cluster, DATA, Problem, REDACT_KEY, TLS, period, privacy};
+use crate::cluster::{Cluster, DATA, Problem, REDACT_KEY, TLS, period, privacy, remote_clusters};
 use crate::names;
 use crate::objects::{STOP_TIMEOUT, client_tls};
 
@@ -56,6 +56,7 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ("backup", "write spec.backup"),
     ("incidents", "write spec.incidents"),
     ("links", "write spec.links and spec.grafana"),
+    ("remote_clusters", "write spec.remoteClusters"),
     ("tenancy", "write spec.auth"),
     ("access", "write spec.auth.access"),
     ("limits.tenants", "make a TracingTenant"),
@@ -127,8 +128,10 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
             .insert(CLUSTER_LABEL.to_owned(), name);
     }
     settings.links = links(cluster);
+    let remote_clusters = remote_clusters::settings(spec, &mut problems);
     if cluster.runs_0_7 {
         settings.flush.stop_timeout = STOP_TIMEOUT;
+        settings.remote_clusters = remote_clusters;
     }
     settings.shards.count = cluster.shards.unwrap_or(settings.shards.count);
     settings.retention.delete_grace = settings::Period(period(
@@ -247,6 +250,9 @@ pub(super) fn spec_field(field: &str) -> String {
         ("links.custom", "spec.links"),
         ("links.", "spec.grafana.publicUrl"),
         ("incidents.", "spec.incidents"),
+        ("remote_clusters.local_name", "spec.remoteClusters.localName"),
+        ("remote_clusters.timeout", "spec.remoteClusters.timeout"),
+        ("remote_clusters.", "spec.remoteClusters.clusters"),
         ("wal.", "spec.persistence.size"),
         ("cluster.replicas", "spec.replicationFactor"),
         ("cluster.voters", "spec.raft.voters"),

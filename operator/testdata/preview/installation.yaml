@@ -77,6 +77,9 @@ cluster:
   grafana:
     api: [{url: "https://grafana.example", tokenSecretRef: {name: grafana}, caConfigMapRef: {name: grafana-ca}}]
   links: [{name: Runbook, url: "https://wiki.example/{service}"}]
+  remoteClusters:
+    localName: eu
+    clusters: [{name: us, url: "https://us.example", localTenant: shop, tokenSecretRef: {name: us}, caConfigMapRef: {name: us-ca}}]
   incidents:
     receivers:
       - name: oncall
@@ -112,4 +115,4 @@ tenant:
     readers: [{issuer: sso, subject: "shop-*", claims: {groups: shop}}]
     grants:
       - {name: web, roles: [Read, Write], spans: '{ resource.team = "web" }', hide: [user.id], resource: {team: web}}
-      - {name: ops, roles: [Read], jwt: {issuer: sso, subject: "ops-*", claims: {groups: ops}}}
+      - {name: ops, roles: [Read], remoteClusters: [us], jwt: {issuer: sso, subject: "ops-*", claims: {groups: ops}}}

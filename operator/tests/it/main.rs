@@ -42,6 +42,7 @@ mod ratchet;
 mod readable_status;
 mod recreated;
 mod refusals;
+mod remote_clusters;
 mod reverts;
 mod rollouts;
 mod scanners;

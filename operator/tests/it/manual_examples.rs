@@ -89,7 +89,8 @@ fn check_resource(example: &Value) -> Result<(), String> {
 
 fn check_yaml(text: &str) -> Result<(), String> {
     let sections = serde_json::to_value(NodeSettings::default()).unwrap();
-    let is_section = |key: &String| sections.get(key).is_some() || ["access", "backup"].contains(&key.as_str());
+    let is_section =
+        |key: &String| sections.get(key).is_some() || ["access", "backup", "remote_clusters"].contains(&key.as_str());
     for document in serde_saphyr::from_multiple::<Value>(text).map_err(|error| error.to_string())? {
         let keys = Vec::from_iter(document.as_object().into_iter().flat_map(|members| members.keys()));
         let is_ours = document["kind"].as_str().is_none_or(|kind| kind.starts_with("Tracing"));

@@ -120,6 +120,15 @@ spec:
                           minLength: 1
                           pattern: ^[a-z0-9]+$
                           type: string
+                        remoteClusters:
+                          description: "The names in the cluster's remoteClusters.clusters that the role Read may query too, or all. Default: none. Change: live."
+                          items:
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                          maxItems: 16
+                          type: array
                         resource:
                           additionalProperties:
                             maxLength: 256
@@ -160,7 +169,8 @@ spec:
                       - message: "hide or resource or spans has no value: write one, or remove the key"
                         rule: >-
                           size(dyn(self)) == size([has(self.hide), has(self.jwt), has(self.name),
-                          has(self.resource), has(self.roles), has(self.spans)].filter(isSet, isSet))
+                          has(self.remoteClusters), has(self.resource), has(self.roles),
+                          has(self.spans)].filter(isSet, isSet))
                     maxItems: 32
                     type: array
                     x-kubernetes-list-map-keys:

@@ -222,7 +222,7 @@ fn list(value: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// `None`: the answer is marked as partial.
-async fn ask(tempo: &Tempo, question: &Question) -> anyhow::Result<Option<Answer>> {
+pub(crate) async fn ask(tempo: &Tempo, question: &Question) -> anyhow::Result<Option<Answer>> {
     let (path, text, more): (_, _, &[_]) = match &question.form {
         Form::Trace(id) => {
             let trace = tempo.trace(*id).await?;

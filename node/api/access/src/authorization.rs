@@ -12,6 +12,7 @@ use crate::credential::{self, CredentialError, PresentedToken};
 use crate::denial::{Denial, UNTRUSTED_EMAIL_TEXT, unavailable};
 use crate::identity::Identity;
 use crate::policy::{ActiveGrant, Policy};
+use crate::remote_clusters::REMOTE_GRANTS_HEADER;
 use crate::tenant::{TENANT_HEADER, Tenancy};
 use crate::{Access, AccessRequest, LOCKED, REFUSED, Sender, WOULD_REFUSE, labels, view};
 use api_error::{ApiError, Kind};
@@ -127,6 +128,7 @@ impl Access {
         headers: &mut HeaderMap,
     ) -> Result<bool, ApiError> {
         headers.remove(view::VIEW_HEADER);
+        headers.remove(REMOTE_GRANTS_HEADER);
         let request = AccessRequest {
             roles,
             port,
@@ -135,6 +137,7 @@ impl Access {
         };
         // Set in mode `observe` too.
         let mut viewed = Vec::new();
+        let mut remote_grants = Vec::new();
         let decision = self.authorize(request, Intent::of(roles), |grant| {
             if roles.iter().all(|role| matches!(role, Role::Admin | Role::Metrics)) {
                 return Ok(None);
@@ -146,6 +149,7 @@ impl Access {
                 if is_read && grant.may_have_view() {
                     viewed = grant.view(&tenants)?;
                 }
+                remote_grants = grant.remote_grants(&tenants);
                 return Ok(None);
             }
             // Samplers have the role `write`, and name no tenant: strategies are the same for all.
@@ -163,12 +167,12 @@ impl Access {
             if grant.may_have_view() {
                 viewed = grant.view(tenants)?;
             }
+            remote_grants = grant.remote_grants(tenants);
             Ok(header)
         });
         let decision = decision.await?;
-        if !viewed.is_empty() {
-            view::note(&viewed, headers)?;
-        }
+        view::note(view::VIEW_HEADER, &viewed, headers)?;
+        view::note(REMOTE_GRANTS_HEADER, &remote_grants, headers)?;
         let Some((is_ambient, only_tenant)) = decision else {
             return Ok(false);
         };

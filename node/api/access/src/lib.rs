@@ -32,6 +32,7 @@ pub mod jwks;
 pub mod jwt;
 pub mod keys;
 mod policy;
+pub mod remote_clusters;
 pub mod sign_in;
 pub mod tenant;
 mod verifier;
@@ -170,6 +171,11 @@ impl Access {
     /// Whether access control is off.
     pub fn is_open(&self) -> bool {
         self.mode() == AccessMode::Open
+    }
+
+    /// Whether a reader needs a grant.
+    pub fn protects_reads(&self) -> bool {
+        self.mode().protects_reads()
     }
 
     /// Whether unauthorized senders are refused, rather than served.

@@ -22,6 +22,7 @@ use super::denial::{Denial, UNKNOWN};
 use super::identity::Identity;
 use super::jwt::{self, Claims};
 use super::keys::IssuerKeys;
+use super::remote_clusters::RemoteGrant;
 use super::verifier::Verifier;
 use super::view::{FixedResource, GrantView, Restriction, ViewKeys};
 use net::client_identity::{Client, ClientCertificate};
@@ -344,7 +345,7 @@ impl ActiveGrant {
 
     /// Whether [`ActiveGrant::view`] may be other than empty.
     pub(super) fn may_have_view(&self) -> bool {
-        self.restriction.view.is_some() || !self.members.is_empty()
+        self.restriction.view.is_some() || self.members.iter().any(|grant| grant.may_have_view())
     }
 
     /// The view of a query whose tenants the grant covers; empty if it sees all their spans.
@@ -355,6 +356,20 @@ impl ActiveGrant {
         });
         let first = views.next().unwrap_or_default();
         views.all(|view| view == first).then_some(first).ok_or(Denial::Views)
+    }
+
+    /// Those of the combined grants that name remote clusters. A query of several tenants has none.
+    pub(super) fn remote_grants(&self, tenants: &[TenantId]) -> Vec<RemoteGrant> {
+        let [tenant] = tenants else {
+            return Vec::new();
+        };
+        let naming = self
+            .restrictions(tenant)
+            .filter(|restriction| !restriction.remote_clusters.is_empty());
+        Vec::from_iter(naming.map(|restriction| RemoteGrant {
+            clusters: restriction.remote_clusters.clone(),
+            view: restriction.view.clone(),
+        }))
     }
 
     /// The attributes that the first grant for a tenant fixes; `None` if any grant for it fixes none.

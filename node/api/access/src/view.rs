@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
 use query::view::{owner_keys, split_at_claim, with_claims};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use api_error::{ApiError, Kind};
@@ -66,11 +67,12 @@ pub struct GrantView {
     pub hide: Vec<String>,
 }
 
-/// The fields `spans`, `hide` and `resource` of a grant.
+/// The fields `spans`, `hide`, `resource` and `remote_clusters` of a grant.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Restriction {
     pub(crate) view: Option<GrantView>,
     pub(crate) resource: Option<FixedResource>,
+    pub(crate) remote_clusters: Vec<String>,
 }
 
 impl Restriction {
@@ -81,11 +83,15 @@ impl Restriction {
             hide: grant.hide.clone(),
         });
         let resource = (!grant.resource.is_empty()).then(|| Arc::new(grant.resource.clone()));
-        Self { view, resource }
+        Self {
+            view,
+            resource,
+            remote_clusters: grant.remote_clusters.clone(),
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.view.is_none() && self.resource.is_none()
+        self.view.is_none() && self.resource.is_none() && self.remote_clusters.is_empty()
     }
 
     /// The restriction with the values of a JWT's claims. `None` if a claim has no value, or several for a resource attribute.
@@ -112,9 +118,11 @@ impl Restriction {
 ///
 /// Errors: the header is damaged, so that the view is unknown.
 pub fn of(headers: &HeaderMap) -> Result<Vec<GrantView>, ApiError> {
-    let noted = headers
-        .get(VIEW_HEADER)
-        .map(|json| serde_json::from_slice(json.as_bytes()));
+    read_noted(VIEW_HEADER, headers)
+}
+
+pub(crate) fn read_noted<T: DeserializeOwned>(name: &'static str, headers: &HeaderMap) -> Result<Vec<T>, ApiError> {
+    let noted = headers.get(name).map(|json| serde_json::from_slice(json.as_bytes()));
     noted.unwrap_or(Ok(Vec::new())).map_err(|_| unknown())
 }
 
@@ -123,15 +131,16 @@ pub fn is_noted(headers: &HeaderMap) -> bool {
     headers.contains_key(VIEW_HEADER)
 }
 
-pub(crate) fn note(view: &[GrantView], headers: &mut HeaderMap) -> Result<(), ApiError> {
+/// Records grants in a header, unless there are none.
+pub(crate) fn note(name: &'static str, grants: &[impl Serialize], headers: &mut HeaderMap) -> Result<(), ApiError> {
+    if grants.is_empty() {
+        return Ok(());
+    }
     // DEL is the one character that JSON leaves as it is and a header may not hold.
-    let json = serde_json::to_string(view)
+    let json = serde_json::to_string(grants)
         .map_err(|_| unknown())?
         .replace('\x7f', "\\u007f");
-    headers.insert(
-        VIEW_HEADER,
-        HeaderValue::from_bytes(json.as_bytes()).map_err(|_| unknown())?,
-    );
+    headers.insert(name, HeaderValue::from_bytes(json.as_bytes()).map_err(|_| unknown())?);
     Ok(())
 }
 

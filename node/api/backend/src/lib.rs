@@ -10,6 +10,7 @@
 
 pub mod admin;
 pub mod ingest;
+pub mod partial_metrics;
 pub mod progress;
 pub mod querier;
 

@@ -30,6 +30,7 @@ pub use search::trace::classified_trace::with_verdicts;
 use settings::retention_rules::RetentionRules;
 
 use crate::api_error::ApiError;
+use crate::partial_metrics::PartialMetrics;
 use crate::progress::OnProgress;
 
 /// The tenants of a query: sorted, distinct, never empty.
@@ -148,6 +149,11 @@ impl HeldMemory {
     /// Charges memory until the result is dropped. Errors as [`HeldMemory::grow`].
     pub fn reserve(&self, bytes: usize) -> query::Result<Reservation> {
         self.0.reserve(bytes)
+    }
+
+    /// The budget to which the memory is charged.
+    pub fn budget(&self) -> &Budget {
+        &self.0
     }
 
     /// The charge for the answer's next form, which outlives this one. Errors as [`HeldMemory::grow`].
@@ -409,6 +415,22 @@ pub trait Querier: Send + Sync + 'static {
         query: MetricsQuery,
         on_progress: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>>;
+    /// [`Querier::metrics`] for a caller that merges the result with others. This default and the next are those of an empty store.
+    fn partial_metrics(&self, _query: MetricsQuery) -> BoxFuture<'_, Result<PartialMetrics, ApiError>> {
+        Box::pin(async { Ok(PartialMetrics::default()) })
+    }
+    /// Evaluates a search on these traces, whatever their times. It follows no links.
+    fn look_up(&self, _query: SearchQuery, _traces: Vec<TraceId>) -> BoxFuture<'_, Result<SearchAnswer, ApiError>> {
+        Box::pin(async { Ok(SearchAnswer::default()) })
+    }
+    /// Tells this cluster from all others. It is the same on each of its nodes.
+    fn cluster_id(&self) -> u128 {
+        0
+    }
+    /// An empty account in the pools of query memory, for work on answers that this querier has not made.
+    fn memory_for(&self, _tenants: &[TenantId], limits: Limits) -> HeldMemory {
+        Budget::new(limits).into()
+    }
     /// Counts of requests and calls. The default is that of an empty store.
     fn counts(&self, query: CountsQuery) -> BoxFuture<'_, Result<CountsAnswer, ApiError>> {
         let (counts, stats, held) = Default::default();

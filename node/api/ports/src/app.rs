@@ -15,6 +15,7 @@
 //! | housekeeping | nothing | [`App::run`] | stop token |
 //! | watching certificates, and their expiry | nothing | [`App::run`] | stop token |
 //! | fetching keys of issuers | nothing | [`App::run`] | stop token |
+//! | probing remote clusters | nothing | [`App::run`] | stop token |
 //! | one per UDP port | its socket and queue | [`App::run`] | stop token, once the queue is stored |
 //! | watching sampling strategies | nothing | [`App::run`] | stop token |
 
@@ -186,6 +187,12 @@ impl App {
         api.admin = Some(admin);
         let api = Arc::new(api);
         let tasks = TaskTracker::new();
+        let remote_clients = Arc::clone(&api.remote_clients);
+        tasks.spawn(remote_clusters::probes::watch(
+            context.clone(),
+            remote_clients,
+            stop.clone(),
+        ));
         optional_ports.spawn(&context, &receiver, &api, &limits, &stop, &tasks);
         let otlp_grpc = gated(listeners.otlp_grpc, &context, "otlp-grpc", SENDING);
         let otlp_http = gated(listeners.otlp_http, &context, "otlp-http", SENDING);

@@ -16,6 +16,7 @@ import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
 import { enterVisit, restoreScroll } from './core/visit.js';
 import { agentsLink } from './components/agents_link.js';
 import { copyButton } from './components/clipboard.js';
+import { clusterPicker } from './components/cluster_picker.js';
 import { dialog } from './components/dialog.js';
 import { environmentPicker } from './components/environment_picker.js';
 import { queryInput, rememberSearch } from './components/query_input.js';
@@ -104,6 +105,7 @@ function screenOf(state) {
 const byId = (id) => document.getElementById(id);
 const queryBox = queryInput('Trace id, TraceQL or any value', submit, true);
 const environments = environmentPicker(byId('environment'));
+const drawClusters = clusterPicker(byId('clusters'));
 const agents = agentsLink(/** @type {HTMLElement} */ (document.querySelector('[data-screen=agents]')));
 /** @param {string} text */
 const announce = (text) => void (byId('said').textContent = text);
@@ -137,7 +139,7 @@ async function draw() {
   enterVisit();
   const state = read();
   const [name, ...what] = screenOf(state);
-  const about = JSON.stringify([name, state.tenant, state.env, ...what]);
+  const about = JSON.stringify([name, state.tenant, state.clusters, state.env, ...what]);
   frame(state, name);
   if (open.about === about) {
     open.screen?.update?.(state);
@@ -204,6 +206,7 @@ function frame(state, name) {
   const typed = trace ?? typedOf(q);
   if (typed !== boxText || document.activeElement !== queryBox.input) queryBox.set(typed);
   boxText = typed;
+  drawClusters();
   environments.draw();
   agents.draw();
   byId('share').hidden = trace !== undefined || ['status', 'usage', 'file'].includes(name);
@@ -223,6 +226,7 @@ function frame(state, name) {
 /** Names the reader's view in the header, which then lacks the screens that cover the whole tenant. */
 async function showView() {
   await loadSettings();
+  drawClusters();
   const { view } = settings;
   const rows = view.map(({ grant, spans, hide }) => [grant, el('code', spans), hide.join(', ')]);
   const note = el('p', 'You see the spans of these grants. In your traces, the spans of others are grey and have no details.');
@@ -366,7 +370,7 @@ set(byId('window'), {
     }
   },
 });
-set(byId('tenant'), { onchange: () => go({ ...read(), tenant: byId('tenant').value.trim() || null, env: null }) });
+set(byId('tenant'), { onchange: () => go({ ...read(), tenant: byId('tenant').value.trim() || null, clusters: null, env: null }) });
 set(byId('ask'), { onsubmit: (event) => event.preventDefault() });
 set(byId('sign-out'), { onclick: signOut });
 addEventListener('token', showUser);

@@ -23,8 +23,8 @@ use settings::{LimitSettings, NodeSettings};
 pub use signals::Signals;
 pub use span_metrics::{ReceiverView, SpanMetricsView, TenantMetricsView};
 pub use status::{
-    AccessView, BackupView, Drain, ErasureView, NodeStatus, Refusal, RefusalReason, RestoreState, RestoreView,
-    RetentionView, ShortenedRetention, StorageProblem, StorageView,
+    AccessView, BackupView, Drain, ErasureView, NodeStatus, Refusal, RefusalReason, RemoteClusterView, RestoreState,
+    RestoreView, RetentionView, ShortenedRetention, StorageProblem, StorageView,
 };
 
 /// `GET` returns a [`NodeStatus`]. With the query `brief`, a follower lists only itself and the leader as members, so

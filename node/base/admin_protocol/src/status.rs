@@ -60,6 +60,9 @@ pub struct NodeStatus {
     /// Absent on a standalone node, and in versions without scanners.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scanners: Option<ScannersView>,
+    /// The remote clusters of all tenants, as of this node's last probes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remote_clusters: Vec<RemoteClusterView>,
     /// The state of span metrics generation, if it is enabled.
     #[serde(default)]
     pub span_metrics: Option<SpanMetricsView>,
@@ -83,6 +86,18 @@ pub struct NodeStatus {
     /// Hash of the certificate that the node presents, likewise.
     #[serde(default)]
     pub certificate: Option<String>,
+}
+
+/// Whether a node can query a remote cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RemoteClusterView {
+    /// The local tenant whose list has the cluster.
+    pub tenant: String,
+    pub name: String,
+    /// Why the last probe has failed; absent if it has succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// The state of the cluster's backup.

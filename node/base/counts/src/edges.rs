@@ -3,6 +3,7 @@
 //! A client span has no answering span if its callee is down or sends no spans, or if a flush fell between the two. Such a call
 //! belongs to the service that answers the same address elsewhere.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use classifier::Peer;
@@ -133,6 +134,19 @@ fn likeliest_callee<'a>(answers: &Answers<'a>, caller: &Service) -> Option<&'a S
 }
 
 impl Table {
+    /// Of a table of requests: the services of which most callers export no spans, the busiest first. Elsewhere a missing parent
+    /// is only late or lost.
+    pub fn edge_services(&self) -> Vec<&str> {
+        let mut surplus = BTreeMap::<&str, i128>::new();
+        for series in self.series_where(|key| key.is_incoming() && !key.is_root) {
+            let spans = i128::from(series.total().spans);
+            *surplus.entry(series.key.service.name()).or_default() += if series.key.is_orphan { spans } else { -spans };
+        }
+        let mut names = Vec::from_iter(surplus.keys().copied().filter(|name| surplus[name] > 0));
+        names.sort_by_key(|name| Reverse(surplus[name]));
+        names
+    }
+
     /// A table of calls with one series for each edge.
     #[must_use]
     pub fn edges(&self) -> Table {

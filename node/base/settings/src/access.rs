@@ -147,6 +147,9 @@ section! {
         /// The keys of the attributes that the role `read` does not show. `*` stands for any text.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         hide: Vec<String> = Vec::new(),
+        /// The names of the remote clusters that the role `read` may query, or `all`. `spans` and `hide` apply there too.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        remote_clusters: Vec<String> = Vec::new(),
         /// Resource attributes that every span of the role `write` gets, whatever its sender says. In a grant with `jwt`,
         /// `{claim.NAME}` stands for the value of a claim.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -326,9 +329,11 @@ impl Grant {
             problems.add("roles", "must name one or more of write, read, metrics and admin");
         }
         self.check_tenants(problems, is_multitenant);
+        self.check_remote_clusters(problems);
         for (field, is_set, role, word) in [
             ("spans", self.spans.is_some(), Role::Read, "read"),
             ("hide", !self.hide.is_empty(), Role::Read, "read"),
+            ("remote_clusters", !self.remote_clusters.is_empty(), Role::Read, "read"),
             ("resource", !self.resource.is_empty(), Role::Write, "write"),
         ] {
             if is_set && !self.roles.contains(&role) {
@@ -348,6 +353,20 @@ impl Grant {
                 "resource",
                 format!("must be at most {KEYS_MAX} attributes, each with a key and a value"),
             );
+        }
+    }
+
+    fn check_remote_clusters(&self, problems: &mut Problems) {
+        if self.anonymous && !self.remote_clusters.is_empty() {
+            problems.add(
+                "remote_clusters",
+                "must be left out of an anonymous grant, which would publish those clusters",
+            );
+        }
+        for (index, name) in self.remote_clusters.iter().enumerate() {
+            if name != crate::remote_clusters::ALL_CLUSTERS {
+                crate::remote_clusters::check_name(&format!("remote_clusters.{index}"), name, problems);
+            }
         }
     }
 

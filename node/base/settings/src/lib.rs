@@ -37,6 +37,7 @@ pub mod quantity;
 pub mod query;
 pub mod receivers;
 pub mod redaction;
+pub mod remote_clusters;
 mod restart;
 pub mod retention_rules;
 pub mod scanners;
@@ -60,6 +61,7 @@ pub use listen::ClientTlsSettings;
 pub use problem::{Problem, SettingsError};
 pub use quantity::{ByteSize, Period};
 pub use redaction::RedactRule;
+pub use remote_clusters::{RemoteCluster, RemoteClusterSettings};
 pub use scanners::ScannerSettings;
 pub use schema::json_schema;
 pub use span_metrics::SpanMetricsSettings;
@@ -122,6 +124,9 @@ section! {
         /// The query pool.
         #[serde(skip_serializing_if = "ScannerSettings::is_default")]
         scanners: ScannerSettings = ScannerSettings::default(),
+        /// The other clusters that a query may cover.
+        #[serde(skip_serializing_if = "RemoteClusterSettings::is_default")]
+        remote_clusters: RemoteClusterSettings = RemoteClusterSettings::default(),
         /// Links from the web UI to other tools.
         #[serde(skip_serializing_if = "links::LinkSettings::is_default")]
         links: links::LinkSettings = links::LinkSettings::default(),
@@ -160,6 +165,7 @@ impl NodeSettings {
             retention,
             query,
             scanners,
+            remote_clusters,
             links,
             memory,
             log,
@@ -194,6 +200,9 @@ impl NodeSettings {
         problems.at("retention", |problems| retention.check(problems, query.longest()));
         problems.at("query", |problems| query.check(problems));
         problems.at("scanners", |problems| scanners.check(problems, self));
+        problems.at("remote_clusters", |problems| {
+            remote_clusters.check(problems, tenancy.multitenancy_enabled);
+        });
         problems.at("links", |problems| links.check(problems));
         problems.at("memory", |problems| memory.check(problems));
         problems.at("log", |problems| log.check(problems));

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::links::LinkSettings;
-use crate::{FlushSettings, LimitSettings, NodeSettings, ScannerSettings, SpanMetricsSettings};
+use crate::{FlushSettings, LimitSettings, NodeSettings, RemoteClusterSettings, ScannerSettings, SpanMetricsSettings};
 
 impl NodeSettings {
     /// These settings without those that a running node reloads, and those that only fill an empty data directory.
@@ -14,6 +14,7 @@ impl NodeSettings {
             span_metrics: SpanMetricsSettings::default(),
             links: LinkSettings::default(),
             scanners: ScannerSettings::default(),
+            remote_clusters: RemoteClusterSettings::default(),
             ..self.clone()
         };
         settings.incidents.tenants.clear();

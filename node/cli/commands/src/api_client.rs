@@ -30,11 +30,21 @@ pub(super) struct ApiArgs {
     /// Tenant, sent as X-Scope-OrgID
     #[arg(long, env = "VIVACE_TENANT")]
     pub(super) tenant: Option<String>,
+    #[command(flatten)]
+    clusters: ClustersArg,
+}
+
+/// The flag that lets a query cover several clusters.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ClustersArg {
+    /// Clusters to query: `all`, or their names with commas [default: only the cluster at --url]
+    #[arg(long, env = "VIVACE_CLUSTERS", value_name = "NAMES")]
+    clusters: Option<String>,
 }
 
 impl ApiArgs {
     pub(super) fn client(&self) -> anyhow::Result<ApiClient> {
-        ApiClient::new(&self.url, self.tenant.clone(), &self.connect)
+        Ok(ApiClient::new(&self.url, self.tenant.clone(), &self.connect)?.covering(&self.clusters))
     }
 }
 
@@ -43,13 +53,15 @@ pub(super) struct ApiClient {
     pub(super) client: reqwest::Client,
     pub(super) url: String,
     tenant: Option<String>,
+    clusters: Option<String>,
     authorization: Option<HeaderValue>,
 }
 
 pub(super) struct Fetched {
     pub(super) body: bytes::Bytes,
     pub(super) missing: Option<String>,
-    /// The reason of an answer that is only provisional. It is shown, but it is no failure, so `missing` is `None`.
+    /// The reason of an answer that is only provisional, or an estimate over several clusters. It is shown, but it is no failure,
+    /// so `missing` is `None`.
     pub(super) provisional: Option<String>,
     /// Why the query may not mean what was intended.
     pub(super) advice: Option<String>,
@@ -62,8 +74,14 @@ impl ApiClient {
             client: connect.client(reqwest::Client::builder().gzip(true))?,
             url: url.trim_end_matches('/').to_owned(),
             tenant,
+            clusters: None,
             authorization: connect.authorization()?,
         })
+    }
+
+    pub(super) fn covering(self, flag: &ClustersArg) -> Self {
+        let clusters = flag.clusters.clone();
+        Self { clusters, ..self }
     }
 
     pub(super) fn url_of(&self, path: &str, parameters: &[(&str, String)]) -> String {
@@ -84,6 +102,9 @@ impl ApiClient {
         if let Some(tenant) = &self.tenant {
             request = request.header("x-scope-orgid", tenant);
         }
+        if let Some(clusters) = &self.clusters {
+            request = request.header("x-vivace-clusters", clusters);
+        }
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
@@ -97,7 +118,11 @@ impl ApiClient {
         let status = response.status();
         let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
         let mut missing = header("x-vivace-partial");
-        let is_provisional = header("x-vivace-partial-code").is_some_and(|codes| codes == Code::Provisional.word());
+        // Some answers of several clusters are always estimates.
+        let is_harmless = |code: &str| {
+            code == Code::Provisional.word() || (code == Code::Estimated.word() && self.clusters.is_some())
+        };
+        let is_provisional = header("x-vivace-partial-code").is_some_and(|codes| codes.split(", ").all(is_harmless));
         let provisional = missing.take_if(|_| is_provisional);
         let advice = header("x-vivace-advice");
         let body = response.bytes().await?;

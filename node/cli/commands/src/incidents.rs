@@ -71,7 +71,11 @@ pub async fn command(args: IncidentsArgs, out: &mut dyn Write) -> anyhow::Result
     if let Some(problem) = answer["detection"]["problem"].as_str() {
         crate::output::eprint_line(format!("warning: {problem}"));
     }
-    Ok(out.write_all(text.as_bytes())?)
+    out.write_all(text.as_bytes())?;
+    let gaps = answer["gaps"].as_array().into_iter().flatten();
+    let gaps = Vec::from_iter(gaps.filter_map(serde_json::Value::as_str));
+    ensure!(gaps.is_empty(), "the answer is incomplete: {}", gaps.join("; "));
+    Ok(())
 }
 
 fn table(listing: &Listing) -> String {
@@ -81,14 +85,16 @@ fn table(listing: &Listing) -> String {
     let heading = ["ID", "START", "END", "AFFECTED", "ROOT CAUSE"].map(str::to_owned);
     let columns = heading.len();
     let rows = listing.incidents.iter().map(|record| {
+        let place = record.source.as_ref().map(|name| format!(" (in cluster {name})"));
+        let cause = record.cause.message.clone() + &place.unwrap_or_default();
         [
             record.id.clone(),
             instant(record.start),
             record.end.map_or_else(|| record.state.word().to_owned(), instant),
             record.impact.affected.to_string(),
             match record.ending {
-                Some(ending) => format!("{}; closed because {}", record.cause.message, ending.reason()),
-                None => record.cause.message.clone(),
+                Some(ending) => format!("{cause}; closed because {}", ending.reason()),
+                None => cause,
             },
         ]
     });

@@ -47,6 +47,8 @@ pub struct QueryArgs {
     /// Tenant, sent as X-Scope-OrgID; `a|b` reads both
     #[arg(long, env = "VIVACE_TENANT")]
     pub tenant: Option<String>,
+    #[command(flatten)]
+    pub clusters: super::api_client::ClustersArg,
     /// Query this much time before now, or from this time on [default: 1h; for whole words, the retention]
     #[arg(long, conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age)]
     pub since: Option<Period>,
@@ -179,7 +181,7 @@ fn slowest_first(text: &str) -> String {
 #[boxed::future(?Send)]
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let mut operation = Operation::of(&args.words, args.instant)?;
-    let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?;
+    let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?.covering(&args.clusters);
     // The API has no protobuf response for instant queries.
     let is_json = args.output == Output::Json || matches!(operation, Operation::Explain(..) | Operation::Instant(_));
     let accept = if is_json {
@@ -283,8 +285,12 @@ pub(super) fn indented(body: &[u8]) -> String {
 
 fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Result<String> {
     let Fetched {
-        body, missing, advice, ..
+        body,
+        missing,
+        provisional,
+        advice,
     } = response;
+    let missing = missing.or(provisional);
     let unless_empty = |message: String| (!message.is_empty()).then_some(message);
     Ok(match operation {
         Operation::Trace(id) => {

@@ -17,6 +17,7 @@ pub mod warnings;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use admin_protocol::RemoteClusterView;
 use arc_swap::ArcSwap;
 use classifier::TenantRules;
 use lifecycle::Erasures;
@@ -24,7 +25,9 @@ use model::Clock;
 use settings::incidents::IncidentSettings;
 use settings::links::LinkSettings;
 use settings::memory::Budgets;
-use settings::{FlushSettings, LimitSettings, NodeSettings, Period, ScannerSettings, SpanMetricsSettings};
+use settings::{
+    FlushSettings, LimitSettings, NodeSettings, Period, RemoteClusterSettings, ScannerSettings, SpanMetricsSettings,
+};
 
 use crate::cluster_clock::ClusterClock;
 use crate::policies::LimitSources;
@@ -52,8 +55,11 @@ pub struct NodeContext {
     pub scanners: Arc<ArcSwap<ScannerSettings>>,
     /// The setting `flush.stop_timeout`.
     pub stop_timeout: Arc<ArcSwap<Period>>,
+    pub remote_clusters: Arc<ArcSwap<RemoteClusterSettings>>,
     /// Only its `tenants` are reloaded.
     pub incidents: Arc<ArcSwap<IncidentSettings>>,
+    /// The result of the last probe of each remote cluster.
+    pub remote_cluster_views: Arc<ArcSwap<Vec<RemoteClusterView>>>,
     /// The written and the stored part of `limits`.
     pub limit_sources: Arc<LimitSources>,
     /// The file from which the settings are reloaded, if there is one.
@@ -126,6 +132,8 @@ impl NodeContext {
             links: Arc::new(ArcSwap::from_pointee(settings.links.clone())),
             scanners: Arc::new(ArcSwap::from_pointee(settings.scanners.clone())),
             stop_timeout: Arc::new(ArcSwap::from_pointee(settings.flush.stop_timeout)),
+            remote_clusters: Arc::new(ArcSwap::from_pointee(settings.remote_clusters.clone())),
+            remote_cluster_views: Arc::default(),
             incidents: Arc::new(ArcSwap::from_pointee(settings.incidents.clone())),
             limit_sources: Arc::new(LimitSources::new(settings.limits.clone())),
             settings_file: Arc::default(),
@@ -157,6 +165,7 @@ impl NodeContext {
             span_metrics: SpanMetricsSettings::clone(&self.span_metrics.load()),
             links: LinkSettings::clone(&self.links.load()),
             scanners: ScannerSettings::clone(&self.scanners.load()),
+            remote_clusters: RemoteClusterSettings::clone(&self.remote_clusters.load()),
             incidents: IncidentSettings::clone(&self.incidents.load()),
             flush: FlushSettings {
                 stop_timeout: **self.stop_timeout.load(),

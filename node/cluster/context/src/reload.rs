@@ -1,9 +1,9 @@
 //! Hot reload of the settings file (configuration) while the node runs.
 //!
-//! Only `limits`, `access`, `span_metrics`, `links`, `scanners`, `flush.stop_timeout` and `incidents.tenants` are reloaded:
-//! other settings are built into running components, and a notice names those that wait for a restart. An invalid file is
-//! reported, and the node keeps its previous settings. The file is compared by content, not by modification time, because a
-//! mounted Secret or ConfigMap is updated by swapping a symlink.
+//! Only `limits`, `access`, `span_metrics`, `links`, `scanners`, `remote_clusters`, `flush.stop_timeout` and `incidents.tenants`
+//! are reloaded: other settings are built into running components, and a notice names those that wait for a restart. An invalid
+//! file is reported, and the node keeps its previous settings. The file is compared by content, not by modification time, because
+//! a mounted Secret or ConfigMap is updated by swapping a symlink.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -112,6 +112,10 @@ fn apply(mut settings: NodeSettings, emptied: Emptied, context: &NodeContext) ->
         context.stop_timeout.store(Arc::new(settings.flush.stop_timeout));
         outcome = outcome.or_applied();
     }
+    if settings.remote_clusters != **context.remote_clusters.load() {
+        context.remote_clusters.store(Arc::new(settings.remote_clusters));
+        outcome = outcome.or_applied();
+    }
     if settings.incidents.tenants != context.incidents.load().tenants {
         let mut incidents = context.settings.incidents.clone();
         incidents.tenants = settings.incidents.tenants;
@@ -184,7 +188,7 @@ pub async fn watch(path: PathBuf, context: NodeContext, stop: CancellationToken)
             Reload::Unchanged => last_problems.clear(),
             Reload::Applied => {
                 last_problems.clear();
-                tracing::info!(path = %path.display(), "settings were read again: limits, access, span_metrics, links, scanners, flush.stop_timeout and incidents.tenants are in effect");
+                tracing::info!(path = %path.display(), "settings were read again: limits, access, span_metrics, links, scanners, remote_clusters, flush.stop_timeout and incidents.tenants are in effect");
             }
             // Logged once per problem, not on every poll.
             Reload::Refused(problems) if problems != last_problems => {

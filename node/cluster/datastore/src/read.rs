@@ -14,6 +14,7 @@ mod incidents;
 mod links;
 mod live_scans;
 pub(crate) mod live_tails;
+mod metrics;
 mod pins;
 mod query_snapshot;
 pub(crate) mod reader;

@@ -147,6 +147,7 @@ impl Files {
             incidents,
             recorded_since,
             detection: Some(detection),
+            gaps: Vec::new(),
         })
     }
 

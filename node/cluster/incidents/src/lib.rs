@@ -45,6 +45,7 @@ mod view;
 pub mod warnings;
 
 pub use announcer::ErrorTables;
+pub use coverage::{Detection, Period};
 pub use example::Exception;
 pub use failure::Failure;
 pub use files::Files;

@@ -15,6 +15,9 @@ pub struct Listing {
     /// `None` for a reader who gets no records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detection: Option<Detection>,
+    /// In a list of several clusters: the reasons why the records of some are missing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -57,6 +57,9 @@ pub struct Record {
     pub examples: Vec<Example>,
     /// Whether erasure or retention has removed its texts.
     pub is_scrubbed: bool,
+    /// In a list of several clusters: the cluster that has the record. It is never stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
 }
 
 /// The requests to the affected operations that started from the record's start until `until`.

@@ -74,6 +74,7 @@ fn facts(record: &Record) -> Vec<Fact> {
             if cause.is_unattributed { "Change" } else { "Root cause" },
             &cause.summary,
         ),
+        fact("Source", record.source.as_deref().unwrap_or_default()),
         fact("Service", &cause.service),
         fact("Environment", &cause.environment),
         fact("Namespace", &cause.namespace),

@@ -108,6 +108,7 @@ impl Record {
             chart: Chart::sum(services.iter().filter(|one| one.is_counted).map(|one| &one.chart)),
             exception: exception.filter(|one| shows_texts && ownership.owns(&one.namespace, &one.service)),
             is_scrubbed: self.is_scrubbed,
+            source: None,
             cause,
             services,
             timeline,

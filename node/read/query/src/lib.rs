@@ -74,6 +74,7 @@ pub mod rowset;
 mod selector;
 pub mod shorthand;
 pub mod source;
+pub mod source_label;
 pub mod tags;
 pub mod templates;
 pub mod trace_reader;

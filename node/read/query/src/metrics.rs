@@ -119,6 +119,26 @@ impl Intervals {
         })
     }
 
+    /// `count` samples, of which the first has this timestamp.
+    ///
+    /// Errors: [`Error::Parameter`] unless [`Intervals::range`] could have given these steps.
+    pub fn steps(first_unix_nanos: u64, step_nanos: u64, count: u32) -> Result<Intervals> {
+        let end_unix_nanos = step_nanos
+            .checked_mul(count.into())
+            .and_then(|length| first_unix_nanos.checked_add(length));
+        let is_aligned = step_nanos > 0 && first_unix_nanos.is_multiple_of(step_nanos);
+        if !is_aligned || end_unix_nanos.is_none() || !(1..=limits::INTERVALS_MAX).contains(&(count as usize)) {
+            return Err(Error::parameter("step", "does not give valid intervals"));
+        }
+        Ok(Intervals {
+            first_unix_nanos,
+            step_nanos,
+            count,
+            bounds: TimeRange::ALWAYS,
+            instant: false,
+        })
+    }
+
     /// Without the intervals that begin before `unix_nanos`; that of an instant query is shortened. `None` if none is left.
     fn since(self, unix_nanos: u64) -> Option<Intervals> {
         if self.instant {
@@ -403,6 +423,24 @@ impl MetricsPlan {
 
     pub fn intervals(&self) -> Intervals {
         self.intervals
+    }
+
+    #[must_use]
+    pub fn with_intervals(&self, intervals: Intervals) -> MetricsPlan {
+        MetricsPlan {
+            intervals,
+            ..self.clone()
+        }
+    }
+
+    /// The most exemplars of each pipeline.
+    pub fn exemplars(&self) -> usize {
+        self.exemplars
+    }
+
+    /// See [`MetricsPlan::preferring_estimate`].
+    pub fn prefers_estimate(&self) -> bool {
+        self.prefers_estimate
     }
 
     /// The plan that counts no span before `unix_nanos`, by whole steps, also after its steps are widened to whole cells.

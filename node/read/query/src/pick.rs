@@ -67,6 +67,21 @@ impl SpanPick {
             bindings: Box::new(Bindings::new(query)?),
         })
     }
+
+    /// The filter as TraceQL.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// The levels that are kept above and below a match.
+    pub fn levels(&self) -> (Levels, Levels) {
+        (self.above, self.below)
+    }
+
+    /// Whether the pick of a span can change when more of its trace is known.
+    pub fn needs_whole_trace(&self) -> bool {
+        self.predicate.needs_whole_trace() || self.levels() != (Levels::UpTo(0), Levels::UpTo(0))
+    }
 }
 
 fn not_a_filter() -> Error {

@@ -11,7 +11,7 @@ pub enum Code {
     Limit,
     /// There are more series than an answer may have.
     Series,
-    /// The numbers come from a sample.
+    /// The numbers come from a sample, or from the parts of traces that cross clusters.
     Estimated,
     /// The numbers come from summaries that lack a detail of the query.
     Summarised,
@@ -40,6 +40,18 @@ crate::impl_enum_codec! {
 }
 
 impl Code {
+    pub const ALL: [Self; 9] = [
+        Self::Unavailable,
+        Self::Limit,
+        Self::Series,
+        Self::Estimated,
+        Self::Summarised,
+        Self::Thinned,
+        Self::Unpriced,
+        Self::Refused,
+        Self::Provisional,
+    ];
+
     /// The word that clients get.
     pub fn word(self) -> &'static str {
         match self {
@@ -79,7 +91,7 @@ impl Reason {
 
     /// Whether counts with this reason still serve alerts and analyses. Their totals are there, but may lack names or corrections.
     pub fn leaves_counts_usable(&self) -> bool {
-        matches!(self.code, Code::Summarised | Code::Provisional)
+        matches!(self.code, Code::Summarised | Code::Provisional | Code::Estimated)
     }
 
     /// The sentences of `reasons`.

@@ -163,7 +163,7 @@ pub struct TagValues {
 /// The index of `string` in [`KINDS`].
 pub const STRING: u8 = 5;
 /// Types as Tempo names them, ascending.
-const KINDS: [&str; 6] = ["bool", "duration", "float", "int", "keyword", "string"];
+pub const KINDS: [&str; 6] = ["bool", "duration", "float", "int", "keyword", "string"];
 
 fn kind_number(kind: &str) -> u8 {
     KINDS.partition_point(|known| *known < kind) as u8

@@ -108,6 +108,30 @@ impl View {
         })
     }
 
+    /// The view of what both show: this one, and the grants `narrower` that the holder of this view has asked for.
+    ///
+    /// Errors: a grant is invalid, or selects by an attribute that this view hides, so that its values could be tested.
+    pub fn narrowed(&self, narrower: &[WrittenGrant]) -> Result<Self> {
+        let mut both = Vec::new();
+        for (spans, hidden) in narrower {
+            let filter = parse_filter(spans)?;
+            if let Some(key) = owner_keys(spans).iter().find(|key| self.hides(key)) {
+                return Err(Error::invalid(format!(
+                    "it selects by resource.{key}, which the token may not see"
+                )));
+            }
+            for (own_spans, own_hidden) in &self.written {
+                let text = match (&filter, parse_filter(own_spans)?) {
+                    (Some(filter), Some(own)) => format!("{{ ({filter}) && ({own}) }}"),
+                    (Some(_), None) => spans.clone(),
+                    (None, _) => own_spans.clone(),
+                };
+                both.push((text, [hidden.as_slice(), own_hidden].concat()));
+            }
+        }
+        Self::new(both)
+    }
+
     /// This view for scans in which a trace with an own span keeps the *outlines* of its foreign spans: their ids, times, kind,
     /// service and whether they failed.
     #[must_use]

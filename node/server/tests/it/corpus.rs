@@ -76,6 +76,11 @@ fn posted_json() {
 }
 
 #[test]
+fn remote_clusters() {
+    replay("remote_clusters", remote_clusters::fuzzing::exchange, 1_000, Vec::new);
+}
+
+#[test]
 fn jwt() {
     replay("jwt", fuzzing::jwt, 5_000, Vec::new);
 }

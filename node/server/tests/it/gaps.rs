@@ -24,6 +24,8 @@ const WITHOUT_SPANS: &[&str] = &[
     "/metrics/incidents", "/metrics/spans", "/ready", "/status", "/status/access", "/status/config", "/status/endpoints",
     "/status/erasure", "/status/overrides", "/status/overrides/{tenant}", "/status/runtime_config", "/status/services",
     "/status/tenants", "/status/usage", "/status/version", "/ui/{revision}/{file}",
+    // Only another cluster calls the second, and the end-to-end tests check that its gaps arrive there.
+    "/api/clusters", "/api/remote/v1/query",
     // It reports the stored incidents while detection fails.
     "/metrics/changes",
 ];

@@ -228,6 +228,7 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
             "check-instrumentation",
             "get-attribute-names",
             "get-attribute-values",
+            "list-clusters",
             "docs-traceql",
             "docs-config"
         ]

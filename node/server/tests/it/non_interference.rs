@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::otlp::members;
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
 use proptest::strategy::{Strategy, ValueTree as _};
 use proptest::test_runner::TestRunner;
@@ -64,6 +65,18 @@ fn rows(file: Bytes) -> String {
     rows.join("\n")
 }
 
+/// A reply to another cluster, without the id of its own, which is the first field of its record 1.
+fn without_origin(reply: &[u8]) -> String {
+    let origin = members(members(reply, 1).last().unwrap().unwrap(), 1)
+        .last()
+        .unwrap()
+        .unwrap();
+    reply
+        .escape_ascii()
+        .to_string()
+        .replace(&origin.escape_ascii().to_string(), "")
+}
+
 /// Asks until the answer is complete, and in one message.
 async fn ask(node: &Member, token: &str, ask: &Ask) -> Answer {
     let (client, bearer, mut answer) = (crate::cluster::http_client(), format!("Bearer {token}"), None);
@@ -72,6 +85,7 @@ async fn ask(node: &Member, token: &str, ask: &Ask) -> Answer {
         let request = match &ask.body {
             requests::Body::None => client.get(url),
             requests::Body::Json(body) => client.post(url).json(body),
+            requests::Body::Forwarded(question) => client.post(url).body(question.clone()),
             requests::Body::Call(message) => {
                 let response = grpc_call(
                     node.http,
@@ -103,6 +117,8 @@ async fn ask(node: &Member, token: &str, ask: &Ask) -> Answer {
         let (status, body) = (response.status().as_str().to_owned(), response.bytes().await.unwrap());
         let body = if body.starts_with(b"PAR1") {
             rows(body)
+        } else if status == "200" && matches!(ask.body, requests::Body::Forwarded(_)) {
+            without_origin(&body)
         } else {
             String::from_utf8_lossy(&body).into_owned()
         };

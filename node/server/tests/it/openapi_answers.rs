@@ -394,6 +394,7 @@ async fn ask_for_status(audit: &mut Audit, node: &Running) {
     node.wait_for_text("/admin/v1/status", "lastSuccessUnix").await;
     let paths = [
         "/api/usage",
+        "/api/clusters",
         "/api/status/ingest",
         "/api/status/ui",
         "/api/status/buildinfo",

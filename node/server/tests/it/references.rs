@@ -179,8 +179,8 @@ fn http_page(document: &Value) -> String {
          ## Common parameters\n{HEAD}",
         text(&document["info"]["description"])
     );
-    let common =
-        ["start", "end", "since", "tenant", "consistency"].map(|name| &document["components"]["parameters"][name]);
+    let common = ["start", "end", "since", "tenant", "clusters", "consistency"]
+        .map(|name| &document["components"]["parameters"][name]);
     page.extend(common.map(parameter_row));
     let operations = operations(document);
     let sections = [
@@ -189,6 +189,7 @@ fn http_page(document: &Value) -> String {
         "Search",
         "Metrics queries",
         "Comparisons",
+        "Several clusters",
         "A tenant's state",
         "Clients",
         "Web UI",
@@ -242,10 +243,11 @@ fn http_page(document: &Value) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_metrics_page_lists_a_nodes_metrics() {
     let dir = tempfile::tempdir().unwrap();
-    // Some metrics exist only with a size budget, or once a tenant has spans.
+    // Some metrics exist only with a size budget or a remote cluster, or once a tenant has spans.
     let node = start_with(
         dir.path(),
-        "flush: {tail_age: 1s}\nlimits: {retention_bytes_max: 100GiB}\n",
+        "flush: {tail_age: 1s}\nlimits: {retention_bytes_max: 100GiB}\n\
+         remote_clusters: {clusters: [{name: us, url: 'https://us.invalid', ca_file: absent}]}\n",
     )
     .await;
     node.load(1).await;
@@ -253,6 +255,7 @@ async fn the_metrics_page_lists_a_nodes_metrics() {
         node.wait_for_text("/metrics", &format!("vivace_cluster_{of_stored_spans}"))
             .await;
     }
+    node.wait_for_text("/metrics", "vivace_remote_cluster_up").await;
     let scraped = node.page("/metrics").await;
     node.stop().await;
     // A scrape leaves out a family that has no sample yet.

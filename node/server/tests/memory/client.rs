@@ -65,6 +65,7 @@ impl Client {
         let builder = match &request.body {
             Body::None => self.http.get(url),
             Body::Json(json) => self.http.post(url).json(json),
+            Body::Forwarded(question) => self.http.post(url).body(question.clone()),
             Body::Call(message) => {
                 let call = self.grpc.post(url).header("content-type", "application/grpc");
                 call.body(compat::jaeger::grpc::frame(message))

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use model::proto::{write_bytes, write_varint_field};
 use prost::Message as _;
+use remote_clusters::protocol::{PATH as FORWARDED, question};
 use serde_json::{Value, json};
 use wire::tempopb;
 
@@ -11,11 +12,12 @@ use crate::client::Client;
 use crate::stores::now_seconds;
 
 /// The routes that read no stored span.
-pub(crate) const WITHOUT_SPANS: [&str; 35] = [
+pub(crate) const WITHOUT_SPANS: [&str; 37] = [
     "/",
     "/ui/{revision}/{file}",
     "/admin/v1/command",
     "/admin/v1/status",
+    "/api/clusters",
     "/api/echo",
     "/api/file",
     "/api/mcp",
@@ -47,6 +49,7 @@ pub(crate) const WITHOUT_SPANS: [&str; 35] = [
     "GetCapabilities",
     "docs-config",
     "docs-traceql",
+    "list-clusters",
 ];
 const TRACE: &str = "00000000000000000000000000000001";
 const OTHER_TRACE: &str = "00000000000000000000000000000002";
@@ -57,6 +60,8 @@ pub(crate) enum Body {
     Json(Value),
     /// The message of a gRPC call.
     Call(Vec<u8>),
+    /// The question of another cluster.
+    Forwarded(Vec<u8>),
 }
 
 pub(crate) struct Request {
@@ -110,7 +115,7 @@ impl Request {
         match &self.body {
             Body::None => self.path.contains(text),
             Body::Json(json) => json.to_string().contains(text),
-            Body::Call(message) => String::from_utf8_lossy(message).contains(text),
+            Body::Call(message) | Body::Forwarded(message) => String::from_utf8_lossy(message).contains(text),
         }
     }
 
@@ -150,6 +155,7 @@ impl Question {
             self.queries(),
             self.streams(),
             self.tools(),
+            self.forwarded(),
             self.jaeger(),
             self.jaeger_calls(),
             self.zipkin(),
@@ -317,6 +323,54 @@ impl Question {
                 tempopb::QueryInstantRequest { query, start, end }.encode_to_vec(),
             ),
         ]
+    }
+
+    fn forwarded(&self) -> Vec<Request> {
+        let search = question::Search {
+            query: self.search(),
+            window: Some(question::Window {
+                start_unix_nanos: self.start * NANOS,
+                end_unix_nanos: self.end * NANOS,
+            }),
+            limit: 40,
+            spans_per_spanset: 3,
+            ..Default::default()
+        };
+        let metrics = question::Metrics {
+            query: self.metrics(),
+            steps: Some(question::Steps {
+                first_unix_nanos: self.end * NANOS,
+                step_nanos: (self.end - self.start) * NANOS,
+                count: 1,
+                is_instant: true,
+            }),
+            series_max: u32::MAX,
+            ..Default::default()
+        };
+        let trace = question::Trace {
+            id: 1_u128.to_be_bytes().into(),
+            bytes_max: u64::MAX,
+            ..Default::default()
+        };
+        let questions = [
+            question::Question::Search(search),
+            question::Question::Metrics(metrics),
+            question::Question::Trace(trace),
+        ];
+        let requests = questions.map(|question| {
+            let request = question::Request {
+                question: Some(question),
+                ..Default::default()
+            };
+            Request::new(FORWARDED, FORWARDED, Body::Forwarded(request.encode_to_vec()))
+        });
+        let of_all_clusters = [
+            Request::get("/api/v2/traces/{traceID}", "/api/v2/traces/1", &[]),
+            self.within("/api/search", &[("q", &self.search()), ("limit", "40")]),
+            self.within("/api/metrics/query", &[("q", &self.metrics())]),
+        ];
+        let merged = of_all_clusters.map(|request| request.with("x-vivace-clusters", "all"));
+        requests.into_iter().chain(merged).collect()
     }
 
     fn tools(&self) -> Vec<Request> {

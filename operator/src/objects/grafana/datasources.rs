@@ -13,7 +13,7 @@ use super::inventory::{Inventory, host_of};
 use super::json_data::{Discovered, JsonData, Series, with_defaults_of};
 use super::{Datasource, naming, uid};
 use crate::cluster::Cluster;
-use crate::ledger::READ;
+use crate::ledger::{ALL_CLUSTERS, READ};
 use crate::names::{self, KUBERNETES};
 use crate::objects::ObjectInputs;
 use crate::objects::client_tls::{self, ClientCa};
@@ -50,6 +50,7 @@ impl Address {
 }
 
 /// The desired data sources: one, or one per tenant in a multi-tenant cluster, and one for each grant with a view.
+/// A second one covers all clusters, if the tenant has remote ones that its credential may read.
 /// `tokens` are those that the Grafana may have.
 pub(crate) fn wanted(
     cluster: &Cluster,
@@ -104,14 +105,12 @@ pub(crate) fn wanted(
             json_data: json_data.build(),
             tenant: tenant.map(str::to_owned),
             grant: view.map(|view| view.name.to_owned()),
+            covers_all_clusters: false,
             token,
             ca: address.ca.clone(),
         };
         if source.token.is_some() {
-            let headers = source.secrets().into_iter().filter_map(|secret| secret.header);
-            source
-                .json_data
-                .extend(headers.map(|(field, name)| (field, json!(name))));
+            source.name_headers();
         }
         if source.authority().is_some() {
             source.json_data.insert("tlsAuthWithCACert".to_owned(), json!(true));
@@ -126,7 +125,9 @@ pub(crate) fn wanted(
     let has_single_tenant = !cluster.serves_tenants || (is_enforced && cluster.client_tokens.contains(&READ));
     if (has_single_tenant || !wanted.per_tenant) && shows_single_tenant(cluster) {
         let token = (cluster.namespace.as_str(), names::cluster_token(&cluster.name, READ));
-        sources.push(make(None, None, token, name.clone(), correlations));
+        let source = make(None, None, token, name.clone(), correlations);
+        let second = for_all_clusters(cluster, &source, tokens.get(&cluster.secret_id(ALL_CLUSTERS)));
+        sources.extend([source].into_iter().chain(second));
     }
     for verdict in cluster.tenants.active() {
         let shown = verdict.display_name.as_deref().unwrap_or(&verdict.tenant_id);
@@ -136,20 +137,24 @@ pub(crate) fn wanted(
         let token = |grant| (verdict.namespace.as_str(), names::tenant_token(&verdict.name, grant));
         let shows_all = cluster.shows_all_spans(&verdict.tenant_id, verdict.has_views, verdict.grafana.enabled);
         if is_multitenant && wanted.per_tenant && shows_all {
-            sources.push(make(tenant, None, token(READ), name.clone(), &correlations));
+            let source = make(tenant, None, token(READ), name.clone(), &correlations);
+            let (namespace, secret) = token(ALL_CLUSTERS);
+            let second = for_all_clusters(cluster, &source, tokens.get(&format!("{namespace}/{secret}")));
+            sources.extend([source].into_iter().chain(second));
         }
         for view in verdict
             .grants
             .iter()
             .filter_map(|grant| GrantView::of(&grant.name, grant.jwt.as_ref(), &grant.restriction))
         {
-            sources.push(make(
+            let source = make(
                 tenant,
                 Some(&view),
                 token(view.name),
                 format!("{name} ({})", view.name),
                 &correlations,
-            ));
+            );
+            sources.extend(view.sources(cluster, source));
         }
     }
     let grants = cluster.spec.auth.grants().iter();
@@ -175,23 +180,51 @@ pub(crate) fn wanted(
                 names::cluster_token(&cluster.name, view.name),
             );
             let shown = tenant.map_or_else(|| name.clone(), |tenant| format!("{name}: {tenant}"));
-            sources.push(make(
+            let source = make(
                 tenant,
                 Some(&view),
                 token,
                 format!("{shown} ({})", view.name),
                 correlations,
-            ));
+            );
+            sources.extend(view.sources(cluster, source));
         }
     }
     // Without a credential a data source would show everything, or nothing, under the name of a view.
-    let has_credential = |source: &Datasource| source.token.is_some() || source.json_data["oauthPassThru"] == true;
-    sources.retain(|source| source.grant.is_none() || (is_enforced && has_credential(source)));
+    let has_credential =
+        |source: &Datasource| source.token.is_some() || source.json_data.get("oauthPassThru") == Some(&json!(true));
+    let is_usable = |source: &Datasource, grant: &str| match is_enforced {
+        true => has_credential(source),
+        false => grant == ALL_CLUSTERS,
+    };
+    sources.retain(|source| source.grant.as_deref().is_none_or(|grant| is_usable(source, grant)));
     // Until their restart, the nodes would show the single tenant's spans under another tenant's name.
     let is_served = |tenant: &str| !cluster.awaits_tenancy() || tenant == SINGLE_TENANT;
     sources.retain(|source| source.tenant.as_deref().is_none_or(is_served));
     naming::make_distinct(&mut sources);
     sources
+}
+
+/// A copy of the data source that asks all clusters with this token; `None` if its tenant has no remote cluster.
+fn for_all_clusters(cluster: &Cluster, source: &Datasource, token: Option<&Token>) -> Option<Datasource> {
+    let tenant = source.tenant.as_deref().unwrap_or(SINGLE_TENANT);
+    cluster.has_remote_clusters(tenant).then(|| {
+        let mut second = Datasource {
+            uid: uid(
+                &cluster.namespace,
+                &cluster.name,
+                Some(&format!("{}/{ALL_CLUSTERS}", source.uid)),
+            ),
+            name: naming::with_suffix(&source.name, "all clusters"),
+            is_default: false,
+            grant: source.grant.clone().or_else(|| Some(ALL_CLUSTERS.to_owned())),
+            covers_all_clusters: true,
+            token: token.cloned(),
+            ..source.without_token()
+        };
+        second.name_headers();
+        second
+    })
 }
 
 /// Whether the cluster's own data source is wanted, as far as views are concerned.
@@ -212,6 +245,7 @@ struct GrantView<'a> {
     name: &'a str,
     /// Whether Grafana sends its user's JWT instead of a token.
     forwards_identity: bool,
+    names_remote_clusters: bool,
 }
 
 impl<'a> GrantView<'a> {
@@ -220,6 +254,15 @@ impl<'a> GrantView<'a> {
         (restriction.has_view() && !is_for_pods).then_some(Self {
             name,
             forwards_identity: jwt.is_some(),
+            names_remote_clusters: !restriction.remote_clusters.is_empty(),
         })
+    }
+
+    /// The view's data source, and the one for all clusters that its grant may read.
+    fn sources(&self, cluster: &Cluster, source: Datasource) -> impl Iterator<Item = Datasource> + use<> {
+        let second = for_all_clusters(cluster, &source, source.token.as_ref());
+        [source]
+            .into_iter()
+            .chain(second.filter(|_| self.names_remote_clusters))
     }
 }

@@ -75,6 +75,7 @@ mod tests {
         let source = |(at, name): (usize, &&str)| Datasource {
             tenant: (at > 0).then(|| format!("t{at}")),
             grant: None,
+            covers_all_clusters: false,
             uid: format!("u{at}"),
             name: (*name).to_owned(),
             url: String::new(),

@@ -98,7 +98,7 @@ pub(crate) struct EncodedAnswer {
 }
 
 impl EncodedAnswer {
-    pub(super) fn new(body: impl Into<Vec<u8>>, content_type: &'static str) -> Self {
+    pub(crate) fn new(body: impl Into<Vec<u8>>, content_type: &'static str) -> Self {
         Self {
             body: body.into(),
             headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]),

@@ -29,6 +29,7 @@ use query::field::Field;
 use query::source::TimeRange;
 use query::value::Static;
 use query::{SearchPlan, SearchRequest};
+use redaction::Redactor;
 use settings::query::QuerySettings;
 use settings::{Limits, Period};
 
@@ -144,7 +145,7 @@ pub(crate) struct Rules<'a> {
     pub(crate) limits: &'a Limits,
     pub(crate) prices: &'a price_list::PriceList,
     /// The redactors whose hashes a query has to find.
-    pub(crate) redactors: &'a [Arc<redaction::Redactor>],
+    pub(crate) redactors: &'a [Arc<Redactor>],
     /// Whether the reader's view leaves out spans, so that its topmost spans count as roots.
     pub(crate) lacks_spans: bool,
     pub(crate) now_unix_nanos: u64,
@@ -370,7 +371,7 @@ pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchP
             return Err(refuse("invalid request: can't specify tags and q in the same query"));
         }
         (Some(query), _) => {
-            check_cost(query, rules)?;
+            check_cost(query, rules.query)?;
             with_durations(query, durations)?
         }
         (None, tags) => legacy_query(params, tags, durations)?,
@@ -442,8 +443,8 @@ fn recent(rules: &Rules<'_>) -> TimeRange {
 }
 
 /// Refuses a query that is too long, or whose regular expressions are too costly to compile. Nothing may parse it before.
-fn check_cost(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
-    let max = rules.query.expression_bytes_max.as_usize();
+pub(crate) fn check_cost(query: &str, settings: &QuerySettings) -> Result<(), ApiError> {
+    let max = settings.expression_bytes_max.as_usize();
     // The default is too small for a dashboard variable with all its values.
     let is_default = max == query::limits::QUERY_BYTES_MAX;
     if query.len() > max && !(is_default && query::counted_bytes(query) <= max) {
@@ -458,12 +459,26 @@ fn check_cost(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
 /// Checks a query's cost, has it also find the values that redaction has hashed and the roots of a view, and gives it
 /// the tenants' prices.
 pub(super) fn for_stored_values(query: &str, rules: &Rules<'_>) -> Result<String, ApiError> {
-    check_cost(query, rules)?;
-    let mut query = context::redactors::with_hashes(rules.redactors, query)?;
-    if rules.lacks_spans {
-        query = view_roots::rewrite(query);
-    }
+    check_cost(query, rules.query)?;
+    let query = for_stored_spans(query, rules.redactors, rules.lacks_spans)?;
     Ok(price_list::append(query, rules.prices))
+}
+
+/// The part of [`for_stored_values`] that depends on the cluster which stores the spans.
+pub(crate) fn for_stored_spans(
+    query: &str,
+    redactors: &[Arc<Redactor>],
+    lacks_spans: bool,
+) -> Result<String, ApiError> {
+    let query = context::redactors::with_hashes(redactors, query)?;
+    Ok(if lacks_spans { view_roots::rewrite(query) } else { query })
+}
+
+/// The filter of suggestions, from a query that may be unfinished.
+pub(crate) fn suggestion_filter(query: &str, redactors: &[Arc<Redactor>]) -> Option<query::ast::Expr> {
+    let mut filter = query::parse_lenient(query)?;
+    redactors.iter().for_each(|redactor| redactor.filter(&mut filter));
+    Some(filter)
 }
 
 pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParams, ApiError> {
@@ -486,7 +501,7 @@ pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParam
 
 pub(crate) fn parse_values(params: &Params, rules: &Rules<'_>) -> Result<ValuesParams, ApiError> {
     let query = params.get("q").unwrap_or_default().to_owned();
-    check_cost(&query, rules)?;
+    check_cost(&query, rules.query)?;
     let window = params.window(rules.now_unix_nanos)?;
     // Grafana and tempo-cli send this parameter. It has no meaning in Vivace, so it is validated and ignored.
     params.number::<u32>("maxStaleValues")?;

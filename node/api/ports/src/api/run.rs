@@ -2,16 +2,18 @@
 //!
 //! Owns [`Api`], the state that all handlers share. A query's path: [`authorization`] → its [`caller`] → [`queries`] →
 //! [`execution`], behind a permit of the [`query_queue`] and a deadline → the [`Querier`] → [`partial`] and the
-//! [`query_log`] → [`encoding`].
+//! [`query_log`] → [`encoding`]. A caller may ask for other [`clusters`], which answer it as [`forwarded`].
 //!
 //! Not here: routes, and the parameters and formats of a single API.
 
 mod authorization;
 pub(super) mod caller;
+pub(super) mod clusters;
 mod coalescer;
 pub(super) mod consistency;
 mod encoding;
 pub(super) mod execution;
+mod forwarded;
 pub(super) mod origin;
 pub(super) mod partial;
 pub(super) mod previews;
@@ -60,6 +62,8 @@ pub struct Api {
     /// Encodes large answers, so that they do not delay ingest.
     pub(crate) encoding_pool: CpuPool,
     pub(crate) queue: query_queue::QueryQueue,
+    forwarded_queue: query_queue::QueryQueue,
+    pub(crate) remote_clients: Arc<remote_clusters::Clients>,
     pub(super) analyses: coalescer::Coalescer<AnalysisKey, Result<ChangesAnswer, ApiError>>,
     pub(super) span_counters: Arc<SpanCounters>,
     /// `None` without a node behind the port, as in tests.
@@ -82,6 +86,10 @@ impl Api {
     /// `cpu` is the pool for query work, which has a lower priority than the context's.
     pub fn new(context: &NodeContext, querier: Arc<dyn Querier>, readiness: Arc<Readiness>, cpu: CpuPool) -> Self {
         let half = std::thread::available_parallelism().map_or(1, |count| count.get().div_ceil(2));
+        let queue = |waiting_for_node| {
+            let waiting = context.metrics.queued_queries.clone();
+            query_queue::QueryQueue::new(context.settings.query.concurrent_max, waiting, waiting_for_node)
+        };
         Self {
             querier,
             tenancy: Arc::clone(&context.tenancy),
@@ -98,11 +106,9 @@ impl Api {
             encoding_pool: cpu.with_own_limit(half),
             cpu,
             analyses: coalescer::Coalescer::default(),
-            queue: query_queue::QueryQueue::new(
-                context.settings.query.concurrent_max,
-                context.metrics.queued_queries.clone(),
-                context.metrics.queries_waiting_for_node.clone(),
-            ),
+            queue: queue(context.metrics.queries_waiting_for_node.clone()),
+            forwarded_queue: queue(Default::default()),
+            remote_clients: Arc::default(),
             admin: None,
             span_counters: Arc::clone(&context.span_counters),
             file_turn: Arc::new(tokio::sync::Semaphore::new(1)),

@@ -36,10 +36,11 @@ impl Api {
 
     /// The settings that the page needs, with the limits of the caller's tenant and the grants of its view.
     pub(super) fn ui_settings(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.local_caller(headers)?;
+        let clusters = self.readable_clusters(&caller, headers)?;
         let limits = caller.limits;
         let tenants = Vec::from_iter(caller.tenants.iter().map(|tenant| tenant.as_str()));
-        Ok(json_page(&serde_json::json!({
+        let mut settings = serde_json::json!({
             "view": caller.view_grants,
             "thinned_before_ms": caller.tenants.iter().filter_map(|tenant| self.querier.thinned_until(tenant)).max().map(|until| until / 1_000_000),
             "retention": limits.retention.to_string(),
@@ -49,7 +50,11 @@ impl Api {
             "links": links::for_page(&self.context.links.load(), &self.context.span_metrics.load(), &tenants, self.tenancy.is_multitenant()),
             "search_range_max_seconds": limits.searched_range().duration().as_secs(),
             "metrics_range_max_seconds": limits.metrics_range_max.duration().as_secs(),
-        })))
+        });
+        if clusters.len() > 1 {
+            settings["clusters"] = clusters.into_iter().map(|cluster| cluster.name).collect();
+        }
+        Ok(json_page(&settings))
     }
 
     /// With `issuer`, the URL at which a user signs in; without, the issuers that offer it.

@@ -39,6 +39,9 @@ pub(super) fn read(context: &NodeContext) -> Vec<CertificateFile> {
             receiver.certificate_file.as_ref(),
         );
     }
+    for (_, cluster) in context.remote_clusters.load().all() {
+        add("remote_clusters.ca_file", Usage::Authorities, cluster.ca_file.as_ref());
+    }
     let span_metrics = context.span_metrics.load();
     let of_tenants = span_metrics
         .tenants

@@ -24,7 +24,8 @@ function notesView({ notes }) {
 }
 
 /** The sentence for a window without incidents. @param {Findings} findings */
-function verdictOf({ analysis, isCovered }) {
+function verdictOf({ analysis, isCovered, unknown }) {
+  if (unknown) return `No incident is recorded, but ${unknown}. `;
   if (isCovered || !analysis || analysis.result.verdict === 'changed') return 'No incident in this window. ';
   const { verdict, message } = analysis.result;
   return verdict === 'same' ? `${capitalised(message)}. ` : `What changed is unknown: ${message}. `;

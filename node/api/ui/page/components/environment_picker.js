@@ -30,7 +30,7 @@ export function environmentPicker(select) {
   /** A failure is ignored, and the next screen asks again. */
   async function load() {
     const [reader, scope] = [acceptedReader(), new Scope(read())];
-    const key = JSON.stringify([reader, scope.window.params, Math.floor(Date.now() / LISTED_MS)]);
+    const key = JSON.stringify([reader, read().clusters, scope.window.params, Math.floor(Date.now() / LISTED_MS)]);
     if (!reader || key === known.key || !hasEnvironment(read())) return;
     const counts = await headerCounts(scope).catch(() => undefined);
     if (counts) known = { reader, key, names: counts.environments.slice(0, NAMES_MAX) };

@@ -80,6 +80,9 @@ function factsOf({ cause, exception, services = [], state, ending }) {
   ];
 }
 
+/** A record and its figures belong to one cluster. @param {Incident} incident */
+const clusterOf = ({ source }) => (source ? { clusters: source } : {});
+
 /** @param {Incident} incident @param {boolean} isBrief */
 function linksOf(incident, isBrief) {
   const { id, cause, impact } = incident;
@@ -91,19 +94,19 @@ function linksOf(incident, isBrief) {
     traces.new
       ? el('a', { href: href(both) }, traces.old ? 'Compare with a normal trace' : 'Affected trace')
       : traces.old && el('a', { href: href({ trace: traces.old }) }, 'Example trace'),
-    el('a', { href: href({ q: `{ ${impact.filter} }`, ...spans }) }, 'Show spans'),
+    el('a', { href: href({ q: `{ ${impact.filter} }`, ...spans, ...clusterOf(incident) }) }, 'Show spans'),
     !isBrief && el('a', { href: href({ map: '', ...(lasts(incident) ? surroundings(incident) : ownWindow(incident)) }) }, 'Service map'),
   ];
 }
 
 /** @param {Incident} incident @param {{ isBrief?: boolean, links?: Child }} [options] A brief card has no facts */
 export function incidentCard(incident, { isBrief = false, links } = {}) {
-  const { id, state, cause, impact } = incident;
-  const title = id ? el('a', { href: href({ incident: id, since: null }) }, cause.title) : cause.title;
+  const { id, source, state, cause, impact } = incident;
+  const title = id ? el('a', { href: href({ incident: id, since: null, ...clusterOf(incident) }) }, cause.title) : cause.title;
   const facts = isBrief ? [] : factsOf(incident).filter(([, value]) => value);
   return el(
     `article.cause.${lasts(incident) ? state : 'ended'}`,
-    el('header', el('span.badge', stateOf(incident)), el('h2', title), isBrief && !!cause.environment && el('span', `in ${cause.environment}`), el('span.soft', timeOf(incident))),
+    el('header', el('span.badge', stateOf(incident)), el('h2', title), !!source && el('span', `in cluster ${source}`), isBrief && !!cause.environment && el('span', `in ${cause.environment}`), el('span.soft', timeOf(incident))),
     impact.requests > 0 && el('p.impact', impactText(impact)),
     facts.length > 0 && el('dl', facts.map(([label, value]) => [el('dt', label), el('dd', value)])),
     el('p.links', linksOf(incident, isBrief), links),

@@ -48,7 +48,7 @@ async function proposals({ kind, name, before }) {
   if (name === 'span:running') return ['true', 'false'].map((text) => [text, '']);
   if (kind === 'none' || COMPUTED.some(([text]) => text === name)) return [];
   const params = { q: before, ...allowed(windowOf(read())).params };
-  const key = JSON.stringify([name, params, read().tenant]);
+  const key = JSON.stringify([name, params, read().tenant, read().clusters]);
   if (last[kind]?.[0] !== key) last[kind] = [key, kind === 'name' ? attributeNames(params).then(withComputed) : attributeValues(name, params)];
   return last[kind][1].catch((error) => {
     delete last[kind];

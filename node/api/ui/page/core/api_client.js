@@ -1,11 +1,12 @@
 /**
- * Requests to the node: tenant, token and environment are added, requests to a busy node are retried, and a failure is thrown as an
+ * Requests to the node: tenant, token, clusters and environment are added, requests to a busy node are retried, and a failure is thrown as an
  * `ApiError` with the node's message. Only `/api/…` is requested, relative to the page, so that any prefix works.
  *
  * Requests and pauses belong to the screen that is open when they begin. Leaving the screen aborts them with an `AbortError`,
  * and the node cancels its queries.
  */
 
+import { hasClusters, isLocalAnalysis, isMerged } from './clusters.js';
 import { hasEnvironment, inEnvironment } from './environment.js';
 import { parseJson } from './json.js';
 import { afterPreviews, PREVIEWS } from './previews.js';
@@ -80,6 +81,10 @@ export async function fetchJson(path, params = {}, body, onPreview) {
   // Drops undefined parameters.
   const given = JSON.parse(JSON.stringify(params));
   const { tenant, env } = read();
+  const clusters = hasClusters(read()) && read().clusters;
+  if (clusters && isLocalAnalysis(path)) {
+    throw new ApiError(400, 'This analysis covers one cluster. Choose this cluster in the header, or open the web UI of another.');
+  }
   if (env && hasEnvironment(read())) {
     if (COUNTS.test(path) || (path === '/api/compare' && !given.q)) given.env ??= env;
     else if (QUERIES.test(path)) given.q = inEnvironment(given.q ?? '{ }', env);
@@ -93,6 +98,7 @@ export async function fetchJson(path, params = {}, body, onPreview) {
     ...(body ? { 'Content-Type': isFile ? 'application/octet-stream' : 'application/json' } : {}),
     ...(onPreview && { Accept: `application/json, ${PREVIEWS}` }),
     ...(tenant && { 'X-Scope-OrgID': tenant }),
+    ...(clusters && isMerged(path) && { 'X-Vivace-Clusters': clusters }),
     ...(token && { Authorization: `Bearer ${token}` }),
   };
   /** @type {RequestInit} */

@@ -49,6 +49,7 @@ import { edges, fixedWindow, LEAD_SECONDS, read } from './url_state.js';
 /**
  * @typedef {object} Incident A record, or a cause that an analysis has found
  * @property {string} [id] Only a record has one
+ * @property {string} [source] The cluster that has recorded it, if several were asked
  * @property {'pending' | 'open' | 'resolved'} state
  * @property {boolean} [isRecovering]
  * @property {'newBaseline' | 'noRequests' | 'superseded' | 'expired'} [ending] Absent after a recovery
@@ -68,10 +69,12 @@ import { edges, fixedWindow, LEAD_SECONDS, read } from './url_state.js';
  * @property {Incident[]} incidents The most urgent first
  * @property {Detection} [detection] Absent for a reader who gets no records
  * @property {Changes} [analysis] Of the latest time that is not covered
+ * @property {string} [unknown] Why incidents may be missing although nothing was analysed
  * @property {boolean} isCovered Whether detection has covered the end of the window
  * @property {number} end That of the window
  */
 
+export const NOT_COVERED = 'detection has not covered the whole window in every cluster';
 /** A shorter time has too few traces to be analysed. */
 const GAP_MIN = 60;
 /** A silence is real if it is found again after this wait, and its onset has moved by no more than that many seconds. */
@@ -130,7 +133,7 @@ export function activeCauses({ incidents, isCovered, end }) {
 /**
  * @param {Window} window
  * @param {{ service?: string, namespace?: string }} [only]
- * @returns {Promise<{ incidents: Incident[], detection?: Detection }>}
+ * @returns {Promise<{ incidents: Incident[], detection?: Detection, gaps?: string[] }>}
  */
 export async function loadRecords({ params }, { service, namespace } = {}) {
   const { tenant, env } = read();
@@ -178,13 +181,15 @@ export class IncidentSource {
 
   /** @param {Window} window @returns {Promise<Findings>} */
   async load(window) {
-    const { incidents: records, detection } = await loadRecords(window, this.only);
+    const { incidents: records, detection, gaps = [] } = await loadRecords(window, this.only);
     const covered = detection?.covered ?? [];
     const [start, last] = edges(window).map((ms) => Math.floor(ms / 1000));
     const end = Math.min(last, Math.floor(Date.now() / 1000));
     const [gap] = gapsIn(covered, start, end);
     const isCovered = !gap || gap.end < end;
     if (!gap) return { incidents: byUrgency(records), detection, isCovered, end };
+    // An analysis would read the spans of this cluster alone.
+    if (read().clusters) return { incidents: byUrgency(records), detection, unknown: gaps[0] ?? NOT_COVERED, isCovered: true, end };
 
     const isFirst = gap.start === start;
     const analysis = await (isCovered ? this.#analysePast(gap, isFirst) : this.#analysePresent(window, gap, isFirst));

@@ -19,6 +19,8 @@ export const settings = {
     has_native_histograms: false,
     custom: [],
   },
+  /** The clusters that the reader may query, the node's own first. @type {string[]} */
+  clusters: [],
   retention: '14d',
   /** `null` if traces are not thinned. @type {string | null} */
   thin_after: null,
@@ -45,7 +47,7 @@ async function load() {
   if (reader === loadedFor) return;
   const answer = await fetchJson('/api/status/ui').catch(() => undefined);
   if (!answer) return;
-  Object.assign(settings, answer);
+  Object.assign(settings, { clusters: [] }, answer);
   loadedFor = reader;
 }
 

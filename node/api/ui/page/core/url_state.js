@@ -10,6 +10,7 @@
  * @property {string} [start] Window from, in Unix seconds
  * @property {string} [end] Without it, `start` is the onset of an incident: the window begins before it and ends now
  * @property {string} [tenant]
+ * @property {string} [clusters] `all`, or the names of the clusters to query. Without it, only the node's own
  * @property {string} [env] Only this deployment environment
  * @property {string} [service] A service's page; on the map, the service in the middle
  * @property {string} [namespace] That of `service`, if its name needs one; on the map without a service, only this namespace
@@ -102,6 +103,7 @@ const FIELDS = [
   'start',
   'end',
   'env',
+  'clusters',
   'tenant',
 ];
 
@@ -129,19 +131,19 @@ export function written(state) {
 }
 
 /** The fields for which `counted` holds. */
-const COUNTED_BY = /** @type {const} */ (['q', 'since', 'start', 'end', 'env', 'tenant']);
+const COUNTED_BY = /** @type {const} */ (['q', 'since', 'start', 'end', 'env', 'clusters', 'tenant']);
 
 /**
- * The state after `changes`: window, environment and tenant stay unless changed; all other fields are dropped.
+ * The state after `changes`: window, environment, clusters and tenant stay unless changed; all other fields are dropped.
  * @param {State} now
  * @param {Changes} changes
  * @returns {State}
  */
 export function next(now, changes) {
-  const { since, start, end, env, tenant } = now;
+  const { since, start, end, env, clusters, tenant } = now;
   // A window is replaced as a whole, so that old and new bounds never mix.
   const isOther = 'since' in changes || 'start' in changes || 'end' in changes;
-  const state = parse(written({ ...(!isOther && { since, start, end }), env, tenant, ...changes }));
+  const state = parse(written({ ...(!isOther && { since, start, end }), env, clusters, tenant, ...changes }));
   if (state.counted === now.counted && COUNTED_BY.some((field) => state[field] !== now[field])) delete state.counted;
   return state;
 }
@@ -149,7 +151,7 @@ export function next(now, changes) {
 export const read = () => parse(location.search);
 
 /**
- * A relative URL. Only window, environment and tenant are kept: `href({ trace: id })` is that trace and nothing else,
+ * A relative URL. Only window, environment, clusters and tenant are kept: `href({ trace: id })` is that trace and nothing else,
  * `href({ ...read(), span: id })` the current screen with another span. `null` removes a parameter.
  * @param {Changes} changes
  */

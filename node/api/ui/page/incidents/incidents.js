@@ -8,7 +8,7 @@ import { withProgress } from '../components/panel.js';
 import { keepFresh, REFRESH_MS } from '../components/refresh.js';
 import { button, el, replace } from '../core/dom.js';
 import { counted } from '../core/format.js';
-import { gapsIn, isUnrecorded, loadRecords } from '../core/incidents.js';
+import { gapsIn, isUnrecorded, loadRecords, NOT_COVERED } from '../core/incidents.js';
 import { allowed } from '../core/time_range.js';
 import { edges, href, windowOf } from '../core/url_state.js';
 import { Analysis, analysedView, HOUR } from './analysis.js';
@@ -25,6 +25,8 @@ class IncidentList {
   records = [];
   /** @type {Detection | undefined} */
   detection;
+  /** Why the records of some clusters may be missing. @type {string[]} */
+  gaps = [];
   /** @type {Analysis[]} */
   analyses = [];
   /** Whether the reader has asked for an analysis of covered time, into which traces were imported. */
@@ -53,7 +55,7 @@ class IncidentList {
     const unknownHours = this.analyses.reduce((sum, analysis) => sum + analysis.unknownHours, 0);
     replace(
       this.element,
-      partialNotice(...this.analyses.flatMap(({ missing }) => [...missing])),
+      partialNotice(...this.gaps, ...this.analyses.flatMap(({ missing }) => [...missing])),
       this.#section(this.openTitle, items.filter(({ isPast }) => !isPast)),
       this.#section('Past', items.filter(({ isPast }) => isPast)),
       el('p.soft', detectionNote(this.detection), unknownHours > 0 && `${counted(unknownHours, 'hour')} had too few traces to analyse.`),
@@ -89,12 +91,13 @@ export function open(root, state, context) {
   const analyseAll = button('Analyse traces', () => attempt(problems, analyseWholeWindow), {
     title: 'Also finds incidents that have no record, such as those in imported traces',
   });
-  const head = el('div.trace-head.part', el('h1', 'Incidents'), earlier, analyseAll);
+  const head = el('div.trace-head.part', el('h1', 'Incidents'), earlier, !state.clusters && analyseAll);
   replace(root, problems, head, list.element);
   context.title('Incidents');
 
   async function loadList() {
-    const { incidents, detection } = await loadRecords(window);
+    const { incidents, detection, gaps = [] } = await loadRecords(window);
+    list.gaps = gaps;
     list.records = /** @type {IncidentRecord[]} */ (incidents);
     list.detection = detection;
   }
@@ -127,7 +130,11 @@ export function open(root, state, context) {
   keepFresh(problems, async () => {
     await loadList();
     const covered = list.detection?.covered ?? [];
-    if (!isAnalysed) await analyse(gapsIn(covered, analysableFrom, end));
+    if (state.clusters) {
+      // An analysis would read the spans of this cluster alone.
+      if (list.gaps.length === 0 && gapsIn(covered, start, end).length > 0) list.gaps = [NOT_COVERED];
+      list.isSearching = false;
+    } else if (!isAnalysed) await analyse(gapsIn(covered, analysableFrom, end));
     else if (covered.at(-1)?.end !== null) await list.analyses[0].extendToNow();
     isAnalysed = true;
     // A change that began before detection did may have no record, however long it lasts.

@@ -6,6 +6,7 @@
  * the 19 digits of a Unix time.
  */
 
+import { SOURCE_KEY } from '../core/clusters.js';
 import { HOST, STATEMENT } from '../core/conventions.js';
 import { FAILURE_REASON } from '../core/requests.js';
 import { EXACT_CHARS_MAX } from '../core/traceql.js';
@@ -49,6 +50,7 @@ import { EXACT_CHARS_MAX } from '../core/traceql.js';
  * @property {Source} resource
  * @property {Source} scope
  * @property {string} service "" stands for a resource without `service.name`.
+ * @property {string} [cluster] The cluster that stores it, if several were asked.
  * @property {string} name
  * @property {boolean} isFailed
  * @property {string} [failure] The node's reason for `isFailed`.
@@ -79,6 +81,7 @@ export function toTrace({ resourceSpans = [] }) {
   const spans = resourceSpans.flatMap(({ resource = {}, scopeSpans = [] }) => {
     // The views copy the name into a key for each span. Filters use only the start of so long a name anyway.
     const service = textOf(resource.attributes, 'service.name').slice(0, EXACT_CHARS_MAX + 1).toWellFormed();
+    const cluster = textOf(resource.attributes, SOURCE_KEY);
     return scopeSpans.flatMap(({ scope = {}, spans = [] }) =>
       spans.map(({ attributes, ...rest }) => {
         const failure = textOf(attributes, FAILURE_REASON);
@@ -89,6 +92,7 @@ export function toTrace({ resourceSpans = [] }) {
           resource,
           scope,
           service,
+          cluster,
           name: rest.name ?? '',
           role: textOf(attributes, ROLE),
           rules: textOf(attributes, RULES),

@@ -87,7 +87,7 @@ export function timeline(view, on) {
   /** @param {Row} row @returns {ReturnType<import('../components/virtual_list.js').RowsOptions['fill']>} */
   function fill(row) {
     const { kind, span, size, depth, children } = row;
-    const { service } = span;
+    const { service, cluster } = span;
     const isMissing = kind === MISSING;
     const isGroup = kind === ALIKE;
     const { from, to, took } = extentOf(row);
@@ -141,6 +141,7 @@ export function timeline(view, on) {
         el('span.tone'),
         !isMissing && parentOf(row)?.span.service !== service && el('span.service', service || '(no service)'),
         el('span.name', { title: `${service} ${label} ${subject}`.trim().slice(0, 2000) }, label, !!subject && el('span.soft', ` ${subject}`)),
+        !isMissing && !!cluster && parentOf(row)?.span.cluster !== cluster && el('span.aside.cluster', { title: 'Cluster' }, cluster),
         !!tokens && el('span.aside.tokens', { title: 'Tokens' }, tokens),
         el('span.note', factor ? `${isGroup ? 'up to ' : ''}${times(factor)} slower` : skew > 0 && `clock −${duration(skew)}`),
         openEnd && el(`span.badge.${openEnd === 'running' ? 'running' : 'warning'}`, openEnd),

@@ -12,6 +12,7 @@ import { ApiError, fetchJson, fetchTrace, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
+import { allClustersLink } from '../components/cluster_picker.js';
 import { saveFile } from '../components/download.js';
 import { dialog } from '../components/dialog.js';
 import { button, el, replace, set } from '../core/dom.js';
@@ -24,7 +25,7 @@ import { attempt } from '../components/error_view.js';
 import { toTrace } from './spans.js';
 import { hasNeverEnded, runningText } from '../core/running.js';
 import { equals, idAsValue, marksSpans } from '../core/traceql.js';
-import { rootOf, SPAN, toRows } from './tree.js';
+import { MISSING, rootOf, SPAN, toRows } from './tree.js';
 import { matchesOf, operation, unusualRows, usualOf, usualTrace } from './baseline.js';
 import { Viewer } from './viewer.js';
 
@@ -62,6 +63,7 @@ export function open(root, state, context) {
             'div.absent',
             el('h1', 'No span of this trace is here'),
             el('p', 'It may be on its way, sampled away, or older than what this node keeps.'),
+            el('p', allClustersLink('Look for it in all clusters')),
             asValue,
             isLast ? button('Ask again', load) : el('p.soft', 'It is asked for again every 2 seconds.'),
           ),
@@ -166,6 +168,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
     root,
     el('div.trace-head', facts(view), neighbours, view.calls.size > 0 && runFacts(view, !origin)),
     lack && el('p.partial', { role: 'status' }, `This trace is not whole: ${lack}`),
+    !origin && view.rows.some(({ kind }) => kind === MISSING) && el('p', allClustersLink('Look for the missing spans in all clusters')),
     droppedNotice([...view.calls.keys()]),
     viewer.map.element,
     el(
@@ -222,11 +225,13 @@ function toView(trace) {
 function facts({ trace, rows, selected, failed, to }) {
   const spans = spansOf({ rows });
   const soFar = spans.reduce((most, { span }) => Math.max(most, span.soFar ?? -1), -1);
+  const clusters = [...new Set(spans.map(({ span }) => span.cluster))].filter(Boolean);
   return [
     el('h1', serviceLabel(selected.span.service, selected.span.name)),
     soFar < 0 ? el('b', duration(to)) : el(`b.${hasNeverEnded(soFar) ? 'warning' : 'running'}`, runningText(soFar)),
     el('span', counted(spans.length, 'span')),
     el('span', counted(new Set(spans.map(({ span }) => span.service)).size, 'service')),
+    clusters.length > 0 && el('span', `in ${clusters.join(', ')}`),
     failed.length > 0 && el('span.error', `! ${counted(failed.length, 'error')}`),
     el('span.soft', `${moment(msOf(trace.base))} ${zoneName()}`),
   ];

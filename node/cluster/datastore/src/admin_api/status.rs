@@ -68,6 +68,7 @@ impl Admin {
             usage,
             view: Some(ring),
             scanners: self.reader.scanners_view(),
+            remote_clusters: context.remote_cluster_views.load().to_vec(),
             signals: Some(self.signals()),
             span_metrics: context.span_counters.is_used().then(|| self.remote_write.status()),
             limits: Some(limits),

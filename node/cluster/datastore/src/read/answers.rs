@@ -1,37 +1,14 @@
-//! Turns the results of a scan into the previews of a query, and the aggregates of a metrics query into its answer.
+//! Turns the results of a scan into the previews of a query.
 
 use std::sync::Arc;
 
 use query::answer::TraceMatch;
 use query::budget::Budget;
-use query::metrics::{MetricsPartial, MetricsPlan};
+use query::metrics::MetricsPlan;
 use search::execute::executor::ProgressObserver;
-use search::stats::ScanStats;
 
 use backend::progress::Progress;
 use backend::querier::{HeldMemory, MetricsAnswer, SearchAnswer};
-
-/// Turns partial aggregates into at most `series_max` series.
-pub(super) fn finish(
-    mut sums: MetricsPartial,
-    plan: &MetricsPlan,
-    series_max: usize,
-    stats: ScanStats,
-    budget: &Budget,
-) -> query::Result<MetricsAnswer> {
-    let is_cut = sums.keep_largest(plan, series_max);
-    let query::metrics::AdvisedSeries { mut set, advice, .. } = sums.finish_with_advice(plan, budget)?;
-    set.keep_first(series_max);
-    Ok(MetricsAnswer {
-        series: set.series,
-        step_nanos: plan.intervals().step_nanos(),
-        is_cut: is_cut || set.is_cut,
-        advice,
-        unfinished_to: None,
-        stats,
-        held: HeldMemory::default(),
-    })
-}
 
 /// Publishes previews of a running search.
 pub(super) struct SearchWatcher {
@@ -88,7 +65,9 @@ impl ProgressObserver<search::queries::metrics_query::MetricsAnswer> for Metrics
         }
         // An error here recurs for the final answer and is reported there.
         let budget = self.budget.afresh();
-        if let Ok(answer) = finish(so_far.partial, &self.plan, self.series_max, so_far.stats, &budget) {
+        if let Ok(answer) =
+            MetricsAnswer::of_partial(so_far.partial, &self.plan, self.series_max, so_far.stats, &budget)
+        {
             self.preview.show(match answer.is_cut {
                 true => progress,
                 false => MetricsAnswer {
@@ -105,7 +84,7 @@ impl ProgressObserver<search::queries::metrics_query::MetricsAnswer> for Metrics
 mod tests {
     use futures::FutureExt as _;
     use query::metrics::partial::{GroupKey, Timeline};
-    use query::metrics::{Intervals, MetricsRequest};
+    use query::metrics::{Intervals, MetricsPartial, MetricsRequest};
     use query::value::Static;
 
     use super::*;

@@ -3,7 +3,7 @@
 //! A query reads one snapshot per tenant ([`super::query_snapshot`]). A dropped query cancels its budget, which stops its
 //! threads within a few thousand rows.
 //!
-//! Traces are looked up by [`super::trace_lookup`], tags by [`super::tags`].
+//! Traces are looked up by [`super::trace_lookup`], tags by [`super::tags`], and [`super::metrics`] runs metrics queries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
 use lifecycle::{ErasureStatus, Erasures};
 use model::Clock as _;
-use model::TenantId;
-use query::answer::Order;
+use model::{TenantId, TraceId};
+use query::answer::{Order, TraceMatch};
 use query::budget::{Budget, Limits, SharedMemory};
 use search::caches::Caches;
 use search::context::QueryContext;
@@ -29,7 +29,7 @@ use settings::retention_rules::RetentionRules;
 use shard::read::blocks::Blocks;
 use tokio::sync::mpsc::Sender;
 
-use super::answers::{MetricsWatcher, SearchWatcher, finish};
+use super::answers::SearchWatcher;
 use super::capacity;
 use super::incidents::unavailable;
 use super::links;
@@ -42,12 +42,14 @@ use crate::membership::ring::RingClient;
 use crate::storage::Storage;
 use crate::storage::policies::EnforcedRetentions;
 use crate::write::router::Router;
-use backend::api_error::{ApiError, Kind};
+use backend::api_error::ApiError;
+use backend::partial_metrics::PartialMetrics;
 use backend::progress::OnProgress;
 use backend::querier::{
-    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, CountsAnswer, CountsQuery, ExportQuery, IncidentsQuery,
-    MetricsAnswer, MetricsQuery, OpenIncident, OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery,
-    SurveyAnswer, SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, CountsAnswer, CountsQuery, ExportQuery, HeldMemory,
+    IncidentsQuery, MetricsAnswer, MetricsQuery, OpenIncident, OptionalView, Querier, ScanStats, SearchAnswer,
+    SearchQuery, SurveyAnswer, SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer,
+    ValuesQuery,
 };
 use context::NodeContext;
 use incidents::{Files, Listing, Monitor};
@@ -316,76 +318,26 @@ impl Reader {
         })
     }
 
-    async fn measure(
-        &self,
-        query: &MetricsQuery,
-        on_progress: OnProgress<MetricsAnswer>,
-    ) -> Result<MetricsAnswer, ApiError> {
-        let steps = if query.plan.follows_links() {
-            Steps::Several
-        } else {
-            Steps::One
-        };
-        let asked = query.plan.intervals();
-        let cut = self.shared_cut(&query.tenants, query.plan.widest_window());
-        let plan = match cut.expired_until {
-            0 => Some(Arc::clone(&query.plan)),
-            until => query.plan.since(until).map(Arc::new),
-        };
-        let mut answer = match plan {
-            Some(plan) => {
-                let query = MetricsQuery { plan, ..query.clone() };
-                let run = |snapshot| self.run_metrics(snapshot, query.clone(), on_progress.clone());
-                self.on_one_snapshot(query.consistency, steps, run).await?
-            }
-            None => MetricsAnswer {
-                step_nanos: asked.step_nanos(),
-                ..MetricsAnswer::default()
-            },
-        };
-        let is_cut = cut.expired_until > asked.window().start_unix_nanos;
-        answer.stats.missing.extend(cut.mark.filter(|_| is_cut));
-        Ok(answer)
-    }
-
-    async fn run_metrics(
+    /// Evaluates a search on the ascending `traces`, without its window.
+    async fn run_lookup(
         &self,
         snapshot: Arc<QuerySnapshot<'_>>,
-        mut query: MetricsQuery,
-        on_progress: OnProgress<MetricsAnswer>,
-    ) -> Result<MetricsAnswer, ApiError> {
-        let series_max = query.limits.series_max;
-        let limits = Limits {
-            series_max: query.plan.kept_series_max(series_max),
-            ..query.limits
-        };
-        let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), limits);
-        let mut stats = ScanStats::default();
-        if query.plan.follows_links() {
-            let links;
-            let asked = (query.plan.text(), query.plan.intervals().window());
-            (links, _, stats) = links::follow(asked, &query.tenants, &snapshot, &context).await?;
-            query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
+        query: &SearchQuery,
+        traces: &[TraceId],
+    ) -> Result<SearchAnswer, ApiError> {
+        let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
+        let plan = Arc::new(query.plan.without_window(traces.len()));
+        let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.to_vec());
+        let mut answer = SearchAnswer::default();
+        for tenant in query.tenants.iter() {
+            let snapshot = snapshot.step(tenant, &lookup, &context).await?;
+            let found = Box::pin(search::queries::search::look_up(&snapshot, &plan, traces, &context)).await?;
+            let retained_from = self.retained_from(tenant);
+            let is_retained =
+                |trace: &TraceMatch| trace.start_unix_nanos.saturating_add(trace.duration_nanos) >= retained_from;
+            answer.traces.extend(found.traces.into_iter().filter(is_retained));
+            answer.stats.add(found.stats);
         }
-        let watcher = on_progress
-            .filter(|_| query.tenants.len() == 1)
-            .map(|preview| MetricsWatcher {
-                preview,
-                plan: Arc::clone(&query.plan),
-                budget: context.budget.clone(),
-                series_max,
-            });
-        let observer = watcher.map(|watcher| Arc::new(watcher) as _);
-        let stored = self.stored_blocks(&query.tenants);
-        let snapshots = |plan| snapshot.steps(&query.tenants, plan, &context);
-        let answering = search::queries::metrics_source::answer(query.plan, &stored, snapshots, &context, observer);
-        let (plan, found) = Box::pin(answering).await?;
-        stats.add(found.stats);
-        // With thousands of series this takes seconds, so it runs under the fair scheduler like the scan.
-        let tenant = query.tenants.first().cloned().unwrap_or_else(TenantId::single);
-        let finishing = move |budget: &Budget| finish(found.partial, &plan, series_max, stats, budget);
-        let mut answer = context.compute(&tenant, finishing).await?;
-        answer.stats.memory_bytes = context.budget.held_most();
         answer.held = context.budget.into();
         Ok(answer)
     }
@@ -462,15 +414,28 @@ impl Querier for Reader {
         query: MetricsQuery,
         on_progress: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>> {
+        Box::pin(self.answer_metrics(query, on_progress))
+    }
+
+    fn partial_metrics(&self, query: MetricsQuery) -> BoxFuture<'_, Result<PartialMetrics, ApiError>> {
+        Box::pin(self.answer_partial_metrics(query))
+    }
+
+    fn look_up(&self, query: SearchQuery, mut traces: Vec<TraceId>) -> BoxFuture<'_, Result<SearchAnswer, ApiError>> {
+        traces.sort_unstable();
+        traces.dedup();
         Box::pin(async move {
-            let outcome = self.measure(&query, on_progress).await;
-            let is_too_large = outcome.as_ref().is_err_and(|error| error.kind == Kind::AnswerTooLarge);
-            // A stream's last message has all samples, so the estimate replaces those that were previewed.
-            match is_too_large.then(|| query.plan.estimate()).flatten().map(Arc::new) {
-                Some(plan) => self.measure(&MetricsQuery { plan, ..query }, None).await,
-                None => outcome,
-            }
+            let run = |snapshot| self.run_lookup(snapshot, &query, &traces);
+            self.on_one_snapshot(query.consistency, Steps::Several, run).await
         })
+    }
+
+    fn cluster_id(&self) -> u128 {
+        self.ring.ring_view().state.cluster
+    }
+
+    fn memory_for(&self, tenants: &[TenantId], limits: Limits) -> HeldMemory {
+        self.context(tenants, None, limits).0.budget.afresh().into()
     }
 
     fn survey(&self, query: SurveyQuery) -> BoxFuture<'_, Result<SurveyAnswer, ApiError>> {

@@ -98,9 +98,9 @@ impl MetricsPartial {
 /// The smallest hashes of traces with a counted span.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExemplarTraces {
-    pub(crate) hashes: BTreeSet<u64>,
+    pub hashes: BTreeSet<u64>,
     /// The maximum number of hashes.
-    pub(crate) most: usize,
+    pub most: usize,
 }
 
 impl ExemplarTraces {

@@ -20,6 +20,7 @@ mod pattern_value_set;
 mod prices;
 mod rowset;
 mod shorthand;
+mod source_label;
 mod tags_entry;
 mod tags_merge;
 mod tags_names;

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use model::proto::{write_bytes, write_varint_field};
 use proptest::test_runner::TestRunner;
 use prost::Message as _;
+use remote_clusters::Question;
+use remote_clusters::protocol::{PATH as FORWARDED, question};
 use serde_json::{Value, json};
 use wire::tempopb;
 
@@ -14,7 +16,8 @@ use crate::random::{any_filter, any_metrics, any_query};
 
 pub(super) const MCP: &str = "/api/mcp";
 /// The doors whose answer is the same for both stores even with all rights.
-pub(super) const WITHOUT_SPANS: [&str; 8] = [
+pub(super) const WITHOUT_SPANS: [&str; 10] = [
+    "/api/clusters",
     "/api/echo",
     "/api/file",
     "/api/mcp",
@@ -23,6 +26,7 @@ pub(super) const WITHOUT_SPANS: [&str; 8] = [
     "/api/status/ui",
     "docs-config",
     "docs-traceql",
+    "list-clusters",
 ];
 /// The doors whose answers differ between the stores only at some times, because a timer writes them.
 pub(super) const FROM_TIMER: [&str; 2] = ["/api/incidents", "list-incidents"];
@@ -55,6 +59,8 @@ pub(super) enum Body {
     Json(Value),
     /// The message of a gRPC call.
     Call(Vec<u8>),
+    /// The question of another cluster.
+    Forwarded(Vec<u8>),
 }
 
 #[derive(Debug)]
@@ -141,6 +147,7 @@ struct Round {
 
 pub(super) fn all(runner: &mut TestRunner, now: u64) -> Vec<Ask> {
     let pages = [
+        "/api/clusters",
         "/api/echo",
         "/api/status/buildinfo",
         "/api/openapi.json",
@@ -164,6 +171,7 @@ pub(super) fn all(runner: &mut TestRunner, now: u64) -> Vec<Ask> {
         ),
         Ask::post("/api/classification/try", json!({"success_codes": [500]})),
         Ask::post(MCP, json!({"jsonrpc": "2.0", "id": 1, "method": "ping"})),
+        Ask::tool("list-clusters", json!({})),
         Ask::tool("docs-traceql", json!({"name": "basic"})),
         Ask::tool("docs-config", json!({"name": "overview"})),
     ]);
@@ -203,6 +211,7 @@ pub(super) fn all(runner: &mut TestRunner, now: u64) -> Vec<Ask> {
                 round.tempo(),
                 round.streams(),
                 round.tools(),
+                round.forwarded(),
                 round.jaeger(),
                 round.zipkin(),
             ]
@@ -363,6 +372,42 @@ impl Round {
         calls
             .map(|(method, message)| Ask::call(&format!("/tempopb.StreamingQuerier/{method}"), message))
             .into()
+    }
+
+    fn forwarded(&self) -> Vec<Ask> {
+        let second = 1_000_000_000;
+        let window = Some(question::Window {
+            start_unix_nanos: self.start * second,
+            end_unix_nanos: self.end * second,
+        });
+        let questions = [
+            Question::Trace(question::Trace {
+                id: u128::from(self.trace).to_be_bytes().into(),
+                bytes_max: u64::MAX,
+                ..Default::default()
+            }),
+            Question::Search(question::Search {
+                query: self.search.clone(),
+                window,
+                limit: 300,
+                spans_per_spanset: 3,
+                ..Default::default()
+            }),
+            Question::TagValues(question::Tags {
+                subject: self.field.to_owned(),
+                filter: Some(self.filter.clone()),
+                window,
+                count_max: 1_000,
+            }),
+        ];
+        let asks = questions.map(|question| {
+            let request = question::Request {
+                question: Some(question),
+                ..Default::default()
+            };
+            Ask::new(FORWARDED, Body::Forwarded(request.encode_to_vec()))
+        });
+        asks.into()
     }
 
     fn tools(&self) -> Vec<Ask> {

@@ -284,6 +284,18 @@ impl Facts {
         if !settings["receivers"]["jaeger"].is_null() {
             self.add(true, format!("samplers need no token: {is_anonymous}"));
         }
+        let remote = &cluster.settings.remote_clusters;
+        for (tenant, other) in remote.all() {
+            self.add(true, format!("requests name this cluster {}", remote.local_name));
+            self.add(
+                true,
+                format!("{tenant} queries {} at {} as {:?}", other.name, other.url, other.tenant),
+            );
+            self.add(
+                !other.allow_plaintext,
+                format!("{tenant} reaches {} only by TLS", other.name),
+            );
+        }
         for verdict in cluster.tenants.active() {
             let is_suspended = cluster.settings.limits.suspended_tenants.contains(&verdict.tenant_id);
             self.add(
@@ -338,6 +350,10 @@ impl Facts {
             );
             let can_read = grant.roles.contains(&Role::Read);
             self.add(can_read, format!("{client} sees exactly {:?}", grant.spans));
+            self.add(
+                can_read,
+                format!("{client} queries exactly {:?}", grant.remote_clusters),
+            );
             self.sentences
                 .extend(grant.hide.iter().map(|key| format!("{client} does not see {key}")));
             self.sentences.extend(

@@ -36,7 +36,7 @@ struct Counting {
 
 impl Api {
     pub(crate) async fn counts(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let rules = self.rules(&caller);
         let now = rules.now_unix_nanos;
         let params = parse_counts(params, &rules)?;
@@ -93,7 +93,11 @@ impl Api {
         };
         let near = self.count_plan(caller, of_named, None).await?;
         let peers = calls::peers_that_matter(&near.counts[Breakdown::Calls], plan.service.as_deref(), named);
-        let has_all_calls = near.stats.missing.iter().all(|reason| reason.code == Code::Provisional);
+        let has_all_calls = near
+            .stats
+            .missing
+            .iter()
+            .all(|reason| matches!(reason.code, Code::Provisional | Code::Estimated));
         Ok(peers.filter(|_| has_all_calls && !near.has_few_spans))
     }
 
@@ -129,7 +133,7 @@ impl Api {
             plan,
             filter,
         };
-        self.querier.counts(query).await
+        self.querier_of(caller).counts(query).await
     }
 }
 

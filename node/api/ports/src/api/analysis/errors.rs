@@ -34,7 +34,7 @@ struct Tables {
 
 impl Api {
     pub(crate) async fn errors(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let ErrorsParams {
             counted,
             selection,
@@ -57,7 +57,7 @@ impl Api {
         headers: &HeaderMap,
         params: &Params,
     ) -> Result<EncodedAnswer, ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let id = GroupId::parse(id).ok_or_else(|| refuse("invalid id: 16 hexadecimal digits are expected"))?;
         let ErrorsParams { counted, selection, .. } = parse_errors(params, &self.rules(&caller))?;
         let narrowest_first = || vec![Selection::OriginInTrace, Selection::OriginInService, Selection::Any];

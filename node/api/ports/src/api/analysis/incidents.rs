@@ -5,14 +5,14 @@ use incidents::{Listing, report};
 use root_causes::Chart;
 use serde_json::json;
 
-use crate::api::answer::EncodedAnswer;
 use crate::api::answer::plain::json_page;
+use crate::api::answer::{EncodedAnswer, partial};
 use crate::api::params::{Params, parse_incidents, refuse};
 use crate::api::run::Api;
 use crate::api::run::execution::Timeout;
 use crate::api::run::query_log::Asked;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{IncidentsQuery, budget_limits};
+use backend::querier::{IncidentsQuery, Reason, budget_limits};
 
 /// The reports that a language model gets.
 const REPORTS_MAX: usize = 20;
@@ -21,11 +21,12 @@ impl Api {
     pub(crate) async fn incidents(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let mut listing = self.selected_incidents(headers, params).await?;
         if params.get("id").is_some() {
-            let missing = || {
-                ApiError::new(
+            let missing = || match listing.gaps.first() {
+                Some(gap) => ApiError::new(Kind::Unavailable, format!("the incident was not found, but {gap}")),
+                None => ApiError::new(
                     Kind::NotFound,
                     "there is no incident with this id: it may be older than the retention, or have ended while it was pending",
-                )
+                ),
             };
             let record = listing.incidents.first().ok_or_else(missing)?;
             return Ok(json_page(&json!({
@@ -46,7 +47,7 @@ impl Api {
                 .iter_mut()
                 .for_each(|service| service.chart = Chart::default());
         }
-        Ok(json_page(&json!(listing)))
+        Ok(with_gaps(json_page(&json!(listing)), &listing))
     }
 
     pub(crate) async fn latest_incidents(
@@ -61,15 +62,18 @@ impl Api {
             answer["detection"] =
                 json!({"lastRun": detection.last_run.map(report::instant), "problem": detection.problem});
         }
+        if !listing.gaps.is_empty() {
+            answer["gaps"] = json!(listing.gaps);
+        }
         Ok(json_page(&answer))
     }
 
     async fn selected_incidents(&self, headers: &HeaderMap, params: &Params) -> Result<Listing, ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let [tenant] = &*caller.tenants else {
             return Err(refuse("incidents are read for one tenant at a time"));
         };
-        let reading = self.querier.incident_records(IncidentsQuery {
+        let reading = self.querier_of(&caller).incident_records(IncidentsQuery {
             tenant: tenant.clone(),
             view: caller.view.clone(),
             consistency: caller.consistency,
@@ -79,4 +83,11 @@ impl Api {
         self.run_queued(&caller, Timeout::Metrics, Asked::new("incidents", None, None), reading)
             .await
     }
+}
+
+fn with_gaps(mut answer: EncodedAnswer, listing: &Listing) -> EncodedAnswer {
+    answer
+        .headers
+        .extend(partial(&Vec::from_iter(listing.gaps.iter().map(Reason::unavailable))));
+    answer
 }

@@ -55,7 +55,7 @@ pub(super) async fn run(
     if let Plan::Ready(body) = plan {
         return Ok(EncodedAnswer::json(body));
     }
-    let mut caller = api.caller(&head.headers)?;
+    let mut caller = api.caller_of_clusters(&head.headers)?;
     caller.audience = Audience::of_other_api(&head.headers, head.uri.path());
     let time_max = caller.limits.query_time_max.duration();
     let mut executor = Executor {

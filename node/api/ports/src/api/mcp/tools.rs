@@ -13,6 +13,7 @@ use super::{page, size};
 use crate::api::answer::{self, ResponseFormat, ids, llm, series};
 use crate::api::params::{self, Params, Shape, refuse};
 use crate::api::run::Api;
+use crate::api::run::clusters::CLUSTERS_HEADER;
 use crate::api::run::partial::{Mark, admit_lookup};
 use crate::api::tempo::tags::field_v2;
 use backend::api_error::ApiError;
@@ -137,7 +138,26 @@ const SURVEY: &[(&str, bool, &str)] = &[
     END,
 ];
 
-const TOOLS: [Tool; 16] = [
+/// The argument of the tools that are in [`OF_SEVERAL_CLUSTERS`].
+const CLUSTERS: (&str, bool, &str) = (
+    "clusters",
+    false,
+    "all, or names from list-clusters with commas. Only this cluster if not given. resource.vivace.source then names a span's cluster.",
+);
+const OF_SEVERAL_CLUSTERS: [&str; 10] = [
+    "traceql-search",
+    "traceql-metrics-instant",
+    "traceql-metrics-range",
+    "get-trace",
+    "trace-diff",
+    "list-incidents",
+    "request-counts",
+    "list-errors",
+    "get-attribute-names",
+    "get-attribute-values",
+];
+
+const TOOLS: [Tool; 17] = [
     (
         "traceql-search",
         "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
@@ -245,6 +265,11 @@ const TOOLS: [Tool; 16] = [
         ],
     ),
     (
+        "list-clusters",
+        "The clusters that can be queried from here, such as those of other regions. If a trace lacks its root or its callees, ask again with clusters=all.",
+        &[],
+    ),
+    (
         "docs-traceql",
         "How TraceQL is written.",
         &[("name", true, "basic, aggregates, structural or metrics")],
@@ -260,6 +285,7 @@ pub(super) fn list() -> Vec<Value> {
     let tool = |(name, description, arguments): &Tool| {
         let properties: Map<String, Value> = arguments
             .iter()
+            .chain(OF_SEVERAL_CLUSTERS.contains(name).then_some(&CLUSTERS))
             .map(|(name, _, what)| ((*name).to_owned(), json!({"type": "string", "description": what})))
             .collect();
         let required: Vec<&str> = arguments
@@ -310,7 +336,16 @@ impl<'a> Arguments<'a> {
 
 impl Api {
     pub(super) async fn run_tool(&self, headers: &HeaderMap, arguments: Arguments<'_>) -> Result<String, ApiError> {
+        let mut headers = headers.clone();
+        if let Some(names) = arguments.get(CLUSTERS.0) {
+            let names = names
+                .parse()
+                .map_err(|_| refuse("invalid clusters: all or names are expected"))?;
+            headers.insert(CLUSTERS_HEADER, names);
+        }
+        let headers = &headers;
         match arguments.tool {
+            "list-clusters" => Ok(self.cluster_list(headers)?.to_string()),
             "traceql-search" => self.tool_search(headers, &arguments).await,
             "traceql-metrics-instant" => self.tool_metrics(headers, &arguments, Shape::Instant).await,
             "traceql-metrics-range" => self.tool_metrics(headers, &arguments, Shape::Range).await,
@@ -358,7 +393,7 @@ impl Api {
                 "this is a metrics query; use traceql-metrics-range or traceql-metrics-instant",
             ));
         }
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let rules = self.rules(&caller);
         let (start, end) = (arguments.get("start"), arguments.get("end"));
         let (start, end) = params::window_of(start.as_deref(), end.as_deref(), &rules)?;
@@ -380,7 +415,7 @@ impl Api {
         let mut pairs = vec![("q", arguments.required("query")?)];
         pairs.extend(arguments.get("start").map(|start| ("start", start)));
         pairs.extend(arguments.get("end").map(|end| ("end", end)));
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let parse = |pairs| params::parse_metrics(&Params::from_pairs(pairs), shape, &self.rules(&caller));
         pairs.push(("exemplars", "false".to_owned()));
         if shape == Shape::Range {
@@ -431,7 +466,7 @@ impl Api {
         let id = arguments.required("trace_id")?;
         let trace_id =
             query::shorthand::trace_id_in(&id).ok_or_else(|| refuse("trace_id: up to 32 hexadecimal digits"))?;
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let found = self
             .run_trace(&caller, trace_id, params::TraceParams::anywhere(), Mark::Status)
             .await?;
@@ -471,7 +506,7 @@ impl Api {
     }
 
     async fn tool_names(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let scope = arguments.get("scope").unwrap_or_default();
         let params = params::parse_tags(&Params::from_pairs(vec![("scope", scope)]), &self.rules(&caller))?;
         let with_intrinsics = !matches!(params.scope, params::TagScope::Only(_));
@@ -481,7 +516,7 @@ impl Api {
 
     async fn tool_values(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
         let field = field_v2(&arguments.required("name")?)?;
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let filter = arguments.get("filter-query").unwrap_or_default();
         let params = params::parse_values(&Params::from_pairs(vec![("q", filter)]), &self.rules(&caller))?;
         let found = self.run_values(&caller, field, params, None).await?;

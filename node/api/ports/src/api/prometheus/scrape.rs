@@ -28,7 +28,7 @@ const SCRAPE_TIMEOUT_MIN: Duration = Duration::from_secs(6);
 
 impl Api {
     pub(crate) async fn scrape(&self, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
-        let mut caller = self.caller(headers)?;
+        let mut caller = self.caller_of_clusters(headers)?;
         caller.audience = Audience::Scrape;
         let (name, params) = parse_scrape(&Params::parse(query)?, &self.rules(&caller))?;
         let answer = self

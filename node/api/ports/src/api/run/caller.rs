@@ -10,7 +10,7 @@ use settings::Limits;
 use super::partial::Audience;
 use super::requester::Requester;
 use super::{Api, consistency};
-use crate::api::params::{Rules, price_list};
+use crate::api::params::{Rules, price_list, suggestion_filter};
 use access::view::GrantView;
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
@@ -18,6 +18,7 @@ use backend::querier::{Consistency, OptionalView, Tenants};
 use context::redactors::{Purpose, rewrite};
 use query::view::View;
 use redaction::Redactor;
+use remote_clusters::SeveralClusters;
 
 /// A query's tenants, view, limits and consistency level.
 #[derive(Debug, Clone)]
@@ -27,7 +28,9 @@ pub(crate) struct Caller {
     /// The grants that the view consists of.
     pub(crate) view_grants: Vec<GrantView>,
     /// The tenants' redactors that hash values.
-    redactors: Vec<Arc<Redactor>>,
+    pub(super) redactors: Vec<Arc<Redactor>>,
+    /// Set if the request covers other clusters. Each of them then adapts the query to its own spans.
+    pub(super) clusters: Option<Arc<SeveralClusters>>,
     /// A federated read has the strictest limits of its tenants.
     pub(crate) limits: Limits,
     pub(crate) prices: Box<price_list::PriceList>,
@@ -57,9 +60,12 @@ impl Caller {
 
     /// The filter of suggestions, from a query that may be unfinished.
     pub(super) fn filter(&self, query: &str) -> Option<query::ast::Expr> {
-        let mut filter = query::parse_lenient(query)?;
-        self.redactors.iter().for_each(|redactor| redactor.filter(&mut filter));
-        Some(filter)
+        suggestion_filter(query, self.hashing_redactors())
+    }
+
+    /// The redactors whose hashes are added while a query is parsed.
+    fn hashing_redactors(&self) -> &[Arc<Redactor>] {
+        if self.clusters.is_some() { &[] } else { &self.redactors }
     }
 }
 
@@ -71,7 +77,17 @@ pub(crate) fn beyond_view(what: &str) -> ApiError {
 
 impl Api {
     /// Identifies the caller from the headers of a request or the metadata of a call.
+    ///
+    /// Errors: the request names other clusters too, which this handler would silently leave out.
     pub(crate) fn caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
+        match self.names_other_clusters(headers)? {
+            true => Err(SeveralClusters::refusal()),
+            false => self.local_caller(headers),
+        }
+    }
+
+    /// [`Api::caller`], whichever clusters the request names.
+    pub(crate) fn local_caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
         let tenants = self.tenancy.of_read(headers)?;
         let limits = self.limits.load().of_query(tenants.iter().map(TenantId::as_str));
         let redactors = Vec::from_iter(tenants.iter().flat_map(|tenant| self.redaction.for_queries(tenant)));
@@ -97,6 +113,7 @@ impl Api {
             })?,
             view_grants,
             redactors,
+            clusters: None,
             limits,
             consistency: consistency::of(headers)?,
             audience: Audience::of(headers),
@@ -110,8 +127,8 @@ impl Api {
             query: &self.settings.query,
             limits: &caller.limits,
             prices: &caller.prices,
-            redactors: &caller.redactors,
-            lacks_spans: caller.lacks_spans(),
+            redactors: caller.hashing_redactors(),
+            lacks_spans: caller.lacks_spans() && caller.clusters.is_none(),
             now_unix_nanos: self.clock.unix_nanos(),
         }
     }

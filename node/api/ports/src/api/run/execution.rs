@@ -7,6 +7,7 @@ use self_tracing::Span;
 use super::Api;
 use super::caller::Caller;
 use super::query_log::Asked;
+use super::query_queue::QueryQueue;
 use backend::api_error::{ApiError, Kind};
 
 /// Which of the settings' timeouts applies to a query.
@@ -36,12 +37,21 @@ impl Api {
         caller: &Caller,
         work: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
+        self.with_permit_of(&self.queue, caller, work).await
+    }
+
+    pub(super) async fn with_permit_of<T>(
+        &self,
+        queue: &QueryQueue,
+        caller: &Caller,
+        work: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
         let limits = self.limits.load_full();
         let places = Vec::from_iter(caller.tenants.iter().map(|tenant| {
             let own = limits.of(tenant.as_str());
             (tenant, own.queries_concurrent_max, own.queries_queued_max)
         }));
-        let _permit = Span::child("queue").run(self.queue.acquire_all(&places)).await?;
+        let _permit = Span::child("queue").run(queue.acquire_all(&places)).await?;
         work.await
     }
 

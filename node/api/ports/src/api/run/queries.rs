@@ -50,7 +50,12 @@ impl Api {
             pick: params.pick,
         };
         let mut answer = self
-            .run_queued(caller, Timeout::Trace, asked, self.querier.trace_by_id(query))
+            .run_queued(
+                caller,
+                Timeout::Trace,
+                asked,
+                self.querier_of(caller).trace_by_id(query),
+            )
             .await?;
         let named = service::named(answer.trace.clone())
             .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
@@ -86,7 +91,7 @@ impl Api {
             limits: budget_limits(&caller.limits),
             plan,
         };
-        let running = self.querier.search(query, on_progress);
+        let running = self.querier_of(caller).search(query, on_progress);
         let mut answer = self.run_queued(caller, Timeout::Search, asked, running).await?;
         if caller.lacks_spans() {
             self.name_by_topmost(caller, &mut answer.traces).await;
@@ -173,7 +178,7 @@ impl Api {
                 caller,
                 Timeout::Metrics,
                 asked,
-                self.querier.metrics(query, on_progress),
+                self.querier_of(caller).metrics(query, on_progress),
             )
             .await
             .map_err(|refusal| match (advice, refusal.kind) {
@@ -224,7 +229,7 @@ impl Api {
             names_max: params.names_max,
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        let running = self.querier.tags(query, on_progress);
+        let running = self.querier_of(caller).tags(query, on_progress);
         let mut answer = self.run_queued(caller, Timeout::Search, asked, running).await?;
         caller.audience.mark_names(&mut answer);
         Ok(answer)
@@ -264,7 +269,7 @@ impl Api {
             bytes_max: caller.limits.tag_values_bytes_max.as_usize(),
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        let running = self.querier.tag_values(query, on_progress);
+        let running = self.querier_of(caller).tag_values(query, on_progress);
         let mut answer = self.run_queued(caller, Timeout::Search, asked, running).await?;
         caller.audience.mark_values(&mut answer);
         Ok(answer)

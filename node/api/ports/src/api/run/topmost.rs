@@ -31,7 +31,12 @@ impl Api {
             limits: budget_limits(&caller.limits),
             plan,
         };
-        let running = self.run_queued(caller, Timeout::Search, asked, self.querier.search(query, None));
+        let running = self.run_queued(
+            caller,
+            Timeout::Search,
+            asked,
+            self.querier_of(caller).search(query, None),
+        );
         let Ok(Ok(answer)) = tokio::time::timeout(NAMING_TIME_MAX, running).await else {
             return;
         };

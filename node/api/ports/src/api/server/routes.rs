@@ -14,7 +14,7 @@ use super::route::{Reply, Route, later, now};
 use crate::api::answer::plain::{json_page, text};
 use crate::api::operations::{openapi, status};
 use crate::api::params::{Shape, TempoQuery};
-use net::small_body::read_json;
+use net::small_body::{read_json, read_posted};
 
 /// The one route that a stopping node still serves.
 pub(crate) const SPAN_METRICS_PATH: &str = "/metrics/spans";
@@ -39,6 +39,14 @@ static ROUTES: &[Route] = &[
     }),
     Route::get("/api/status/ui", READ, |api, request| {
         now(api.ui_settings(request.headers))
+    })
+    .for_views(),
+    Route::get("/api/clusters", READ, |api, request| {
+        now(api.cluster_list(request.headers).map(|list| json_page(&list)))
+    })
+    .for_views(),
+    Route::post(remote_clusters::protocol::PATH, READ, |api, request, body| {
+        later(async move { Box::pin(api.answer_forwarded(request.headers, &read_posted(body).await?)).await })
     })
     .for_views(),
     Route::get("/api/sign-in", ANYONE, |api, request| later(api.sign_in(request.query))),

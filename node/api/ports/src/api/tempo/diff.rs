@@ -62,7 +62,7 @@ impl Side {
 
 impl Api {
     pub(crate) async fn trace_diff(&self, headers: &HeaderMap, body: &[u8]) -> Result<EncodedAnswer, ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let query: Query =
             serde_json::from_slice(body).map_err(|error| refuse(format!("invalid trace diff request: {error}")))?;
         let format = query.format.as_deref().unwrap_or("trace-patch-v0");

@@ -167,7 +167,7 @@ impl StreamingQuerier for Streaming {
     type MetricsQueryInstantStream = Stream<tempopb::QueryInstantResponse>;
 
     async fn search(&self, request: Request<tempopb::SearchRequest>) -> Result<Response<Self::SearchStream>, Status> {
-        let caller = self.api.caller(&headers(&request))?;
+        let caller = self.api.caller_of_clusters(&headers(&request))?;
         let params = search_params(request.into_inner());
         let plan = params::parse_search(&params, &self.api.rules(&caller))?.plan()?;
         let difference = Traces::new(ids(&caller.limits));
@@ -264,7 +264,7 @@ impl Streaming {
         headers: &HeaderMap,
         pairs: Vec<(&'static str, String)>,
     ) -> Result<(Running<MetricsAnswer>, RangeSeries), ApiError> {
-        let caller = self.api.caller(headers)?;
+        let caller = self.api.caller_of_clusters(headers)?;
         let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.api.rules(&caller))?;
         // The differences need the intervals that this audience gets.
         let plan = Arc::new(caller.audience.prepare(Arc::unwrap_or_clone(params.plan()?)));
@@ -276,7 +276,7 @@ impl Streaming {
     }
 
     fn tags(&self, request: Request<tempopb::SearchTagsRequest>) -> Result<(Running<TagsAnswer>, TagScope), Status> {
-        let caller = self.api.caller(&headers(&request))?;
+        let caller = self.api.caller_of_clusters(&headers(&request))?;
         let request = request.into_inner();
         let mut pairs = window(request.start, request.end);
         pairs.push(("scope", request.scope));
@@ -293,7 +293,7 @@ impl Streaming {
         field: query::field::Field,
         request: Request<tempopb::SearchTagValuesRequest>,
     ) -> Result<Running<ValuesAnswer>, Status> {
-        let caller = self.api.caller(&headers(&request))?;
+        let caller = self.api.caller_of_clusters(&headers(&request))?;
         let request = request.into_inner();
         if request.tag_name.is_empty() {
             return Err(refuse("tag name is missing").into());

@@ -43,7 +43,7 @@ impl Api {
     }
 
     async fn tag_names(&self, headers: &HeaderMap, query: Option<&str>) -> Result<(TagsAnswer, TagScope), ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let params = params::parse_tags(&Params::parse(query)?, &self.rules(&caller))?;
         let scope = params.scope;
         Ok((self.run_tags(&caller, params, None).await?, scope))
@@ -56,7 +56,7 @@ impl Api {
         query: Option<&str>,
         encode: fn(&ValuesAnswer, ResponseFormat) -> Result<EncodedAnswer, ApiError>,
     ) -> Result<EncodedAnswer, ApiError> {
-        let (caller, format) = (self.caller(headers)?, ResponseFormat::of(headers));
+        let (caller, format) = (self.caller_of_clusters(headers)?, ResponseFormat::of(headers));
         let params = params::parse_values(&Params::parse(query)?, &self.rules(&caller))?;
         let answer = self.run_values(&caller, field, params, None).await?;
         self.run_encoder(answer.values.bytes(), move || encode(&answer, format))

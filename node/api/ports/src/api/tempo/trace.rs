@@ -65,7 +65,7 @@ impl Api {
         headers: &HeaderMap,
         query: Option<&str>,
     ) -> Result<FoundTrace, ApiError> {
-        let caller = self.caller(headers)?;
+        let caller = self.caller_of_clusters(headers)?;
         let trace_id = TraceId::parse_hex(id)
             .or_else(|| compat::xray::parse_trace_id(id))
             .ok_or_else(|| refuse("trace IDs can only contain hex characters: 1 to 32 of 0-9 and a-f"))?;

@@ -60,21 +60,35 @@ impl RankedPage {
     ) -> Result<Self> {
         // A preview of one tenant's results could be displaced by the next tenant's.
         let observer = observer.filter(|_| snapshots.len() == 1);
+        let mut answers = Vec::with_capacity(snapshots.len());
+        for snapshot in snapshots {
+            answers.push(search(snapshot, plan, context, observer.clone()).await?);
+        }
+        Ok(Self::of_answers(plan, answers))
+    }
+
+    /// Ranks the answers of several tenants, which may be in different clusters.
+    pub fn of_answers(plan: &Arc<SearchPlan>, answers: Vec<SearchAnswer>) -> Self {
         let mut page = Self {
             plan: Arc::clone(plan),
-            lists: Vec::with_capacity(snapshots.len()),
-            whole: vec![BTreeMap::new(); snapshots.len()],
+            lists: Vec::with_capacity(answers.len()),
+            whole: vec![BTreeMap::new(); answers.len()],
             on_page: BTreeSet::new(),
             next: None,
             stats: ScanStats::default(),
         };
-        for snapshot in snapshots {
-            let found = search(snapshot, plan, context, observer.clone()).await?;
+        for found in answers {
             page.stats.add(found.stats);
             page.lists.push(found.traces);
         }
         page.rank();
-        Ok(page)
+        page
+    }
+
+    /// The traces on the page of which the tenant's list has no part.
+    pub fn unlisted(&self, tenant: usize) -> Vec<TraceId> {
+        let listed = self.lists[tenant].iter().map(|trace| trace.trace_id).collect();
+        self.on_page.difference(&listed).copied().collect()
     }
 
     fn rank(&mut self) {
@@ -142,8 +156,7 @@ impl RankedPage {
     pub fn lookups(&self, tenant: usize) -> Option<(Arc<SearchPlan>, Vec<TraceId>)> {
         let (request, list) = (self.plan.request(), &self.lists[tenant]);
         let has_all_matches = list.len() < request.limit && request.after.is_none();
-        let listed = list.iter().map(|trace| trace.trace_id).collect();
-        let traces: Vec<TraceId> = self.on_page.difference(&listed).copied().collect();
+        let traces = self.unlisted(tenant);
         (!has_all_matches && !traces.is_empty()).then(|| (Arc::new(self.plan.without_cursor()), traces))
     }
 

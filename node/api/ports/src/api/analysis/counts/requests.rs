@@ -1,7 +1,6 @@
 //! The rows of services, operations and pods, and the curves of all requests and of those from outside.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use counts::{Breakdown, Key, Table};
 
@@ -83,7 +82,8 @@ impl Writer {
     }
 
     fn roots(&mut self, requests: &Table) {
-        let at_edge = edge_services(requests);
+        let mut at_edge = requests.edge_services();
+        at_edge.truncate(EDGE_SERVICES_MAX);
         let is_from_outside =
             |key: &Key| key.is_root || (key.is_orphan && key.is_incoming() && at_edge.contains(&key.service.name()));
         let mut roots = self.curves(&requests.regroup(|key| is_from_outside(key).then(Key::default)));
@@ -99,20 +99,4 @@ impl Writer {
         }
         self.head["roots"] = roots;
     }
-}
-
-/// The services of which most callers export no spans, the busiest first. Elsewhere a missing parent is only late or lost.
-fn edge_services(requests: &Table) -> Vec<&str> {
-    let mut surplus = BTreeMap::<&str, i128>::new();
-    for series in requests
-        .series()
-        .filter(|series| series.key.is_incoming() && !series.key.is_root)
-    {
-        let spans = i128::from(series.total().spans);
-        *surplus.entry(series.key.service.name()).or_default() += if series.key.is_orphan { spans } else { -spans };
-    }
-    let mut names = Vec::from_iter(surplus.keys().copied().filter(|name| surplus[name] > 0));
-    names.sort_by_key(|name| Reverse(surplus[name]));
-    names.truncate(EDGE_SERVICES_MAX);
-    names
 }
