@@ -177,7 +177,7 @@ spec:
           labels: {severity: warning, namespace: {{ .Release.Namespace | quote }}}
           annotations:
             summary: Reconciliation fails repeatedly.
-            description: "Lines with 'a run failed' in the operator's log name the cluster and the reason."
+            description: "Lines with 'reconciliation failed' in the operator's log name the cluster and the reason."
             runbook_url: {{ $runbook }}#vivaceoperatorerrors
 {{- end }}
 {{- if .Values.metrics.dashboard.enabled }}

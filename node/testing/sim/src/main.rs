@@ -15,7 +15,8 @@
 //! ([`host`], [`world`], [`clock`]), randomness ([`entropy`]), the network ([`net`]), the disk under log and snapshots
 //! (`wal::SimVfs`), the object store ([`bucket`]), and the fault schedule ([`scenario`]).
 //!
-//! **Invariants checked** (`I` numbers as in docs/operate/failure-modes.md), by [`client`] and at the end by [`run`]:
+//! **Invariants checked** (`I` numbers as in docs/operate/failure-modes.md and docs/development/design/cluster.md),
+//! by [`client`] and at the end by [`run`]:
 //! - I1 acknowledged spans are in every answer that is marked complete; I2 once; I3 unaltered; I4 nothing that was
 //!   never sent, and a span once seen stays; I5 no span of another trace or tenant;
 //! - I6 an incomplete answer is marked partial, and none is incomplete after the faults end; I7 after the faults end, every
