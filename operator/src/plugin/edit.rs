@@ -53,6 +53,9 @@ impl Session {
 
     pub async fn resume(&self, cluster: &str) -> anyhow::Result<String> {
         self.annotate(cluster, names::PAUSED, None).await?;
+        if self.get(cluster).await?.spec.paused {
+            bail!("{cluster} stays paused by its spec: set spec.paused to false");
+        }
         Ok(format!("{cluster} is resumed\n"))
     }
 

@@ -40,7 +40,12 @@ pub(super) async fn commands_work(harness: &Harness) {
         managers.contains("kubectl-tracing") && !managers.contains("unknown"),
         "{managers}"
     );
-    stdout_of(&["resume", "main"]);
+    let path = vivace_e2e::kube::path_of(&harness.cluster("main").await).unwrap();
+    for is_paused in [true, false] {
+        let patch = json!({"spec": {"paused": is_paused}});
+        harness.kube.merge(&path, patch).await.unwrap();
+        assert_eq!(run(&["resume", "main"]).status.success(), !is_paused);
+    }
     harness
         .kube
         .until(LONG_TIMEOUT, "the requested retention", async || {
