@@ -213,7 +213,7 @@ fn parse_errors_name_the_field() {
     for (text, start) in [
         (
             "flush: {tail_size: 1MiB}",
-            "flush.tail_size: unknown field `tail_size`, expected `tail_bytes` or `tail_age` at line 1",
+            "flush.tail_size: unknown field `tail_size`, expected one of `tail_bytes`, `tail_age`, `stop_timeout` at line 1",
         ),
         ("nonsense: 1", "nonsense: unknown field"),
         (
