@@ -4157,7 +4157,6 @@ spec:
                       required:
                       - name
                       - url
-                      - localTenant
                       type: object
                     maxItems: 256
                     type: array
@@ -6067,8 +6066,7 @@ spec:
                           description: 'Its target per node. Default: 0.'
                           format: int64
                           type: integer
-                      required:
-                      - name
+                      required: []
                       type: object
                     maxItems: 8
                     type: array
@@ -6115,8 +6113,7 @@ spec:
                       description: Its expiry.
                       format: date-time
                       type: string
-                  required:
-                  - name
+                  required: []
                   type: object
                 maxItems: 8
                 type: array
@@ -6380,8 +6377,7 @@ spec:
                       maximum: 2147483647
                       minimum: -2147483648
                       type: integer
-                  required:
-                  - name
+                  required: []
                   type: object
                 maxItems: 64
                 type: array
@@ -6502,8 +6498,7 @@ spec:
                         of its machine.'
                       maxLength: 1024
                       type: string
-                  required:
-                  - pod
+                  required: []
                   type: object
                 maxItems: 400
                 type: array

@@ -3192,7 +3192,6 @@ spec:
                       required:
                       - name
                       - url
-                      - localTenant
                       type: object
                     maxItems: 256
                     type: array
@@ -4665,8 +4664,7 @@ spec:
                           description: "Its target per node. Default: 0."
                           format: int64
                           type: integer
-                      required:
-                      - name
+                      required: []
                       type: object
                     maxItems: 8
                     type: array
@@ -4712,8 +4710,7 @@ spec:
                       description: Its expiry.
                       format: date-time
                       type: string
-                  required:
-                  - name
+                  required: []
                   type: object
                 maxItems: 8
                 type: array
@@ -4964,8 +4961,7 @@ spec:
                       maximum: 2147483647.0
                       minimum: -2147483648.0
                       type: integer
-                  required:
-                  - name
+                  required: []
                   type: object
                 maxItems: 64
                 type: array
@@ -5084,8 +5080,7 @@ spec:
                       description: "Its zone: that of topology.zones, or else that of its machine."
                       maxLength: 1024
                       type: string
-                  required:
-                  - pod
+                  required: []
                   type: object
                 maxItems: 400
                 type: array
