@@ -193,3 +193,26 @@ async fn a_list_belongs_to_one_tenant_and_maps_it_to_one_remote_tenant() {
     let of_both = eu.get("/api/search", &[], &[ALL, ("x-scope-orgid", "bank|shop")]).await;
     assert_eq!(of_both.status, 400);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_span_of_another_owner_is_no_copy() {
+    let teams = ["shop", "bank"].map(|team| credential(team, "write", &json!({"resource": {"team": team}})));
+    let access = json!({"mode": "observe", "grants": [teams[0].1, teams[1].1]});
+    let us = Region::start("owners-us", json!({"access": access})).await;
+    let mut settings = listing([us.entry("us")]);
+    settings["access"] = access;
+    let eu = Region::start("owners-eu", settings).await;
+    for (number, remote_sender, expected) in [(1, &teams[0].0, 1), (2, &teams[1].0, 2)] {
+        let span = work(number, "web", "pay");
+        eu.send(vec![span.clone()], &[("authorization", &teams[0].0)]).await;
+        us.send(vec![span], &[("authorization", remote_sender)]).await;
+        let trace = eu
+            .get(&format!("/api/v2/traces/{}", hex(&[number; 16])), &[], &[ALL])
+            .await;
+        assert_eq!(
+            list(&trace.complete()["trace"]["resourceSpans"]).len(),
+            expected,
+            "{trace:?}"
+        );
+    }
+}
