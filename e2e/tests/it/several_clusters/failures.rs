@@ -106,7 +106,10 @@ async fn a_wrong_answer_is_a_gap() {
     eu.send(shop(now()).resource_spans, &[]).await;
     for (cluster, text) in gaps {
         assert_gap(&eu, cluster, text).await;
-        assert!(problem_of(&eu, cluster).await.is_string(), "{cluster}");
+        eventually("a probe has failed", 20, async || {
+            problem_of(&eu, cluster).await.is_string()
+        })
+        .await;
     }
     assert!(!was_redirected.load(Ordering::Relaxed));
     eu.node.stop().await.unwrap();
