@@ -4157,6 +4157,7 @@ spec:
                       required:
                       - name
                       - url
+                      - localTenant
                       type: object
                     maxItems: 256
                     type: array
@@ -6066,7 +6067,8 @@ spec:
                           description: 'Its target per node. Default: 0.'
                           format: int64
                           type: integer
-                      required: []
+                      required:
+                      - name
                       type: object
                     maxItems: 8
                     type: array
@@ -6113,7 +6115,8 @@ spec:
                       description: Its expiry.
                       format: date-time
                       type: string
-                  required: []
+                  required:
+                  - name
                   type: object
                 maxItems: 8
                 type: array
@@ -6377,7 +6380,8 @@ spec:
                       maximum: 2147483647
                       minimum: -2147483648
                       type: integer
-                  required: []
+                  required:
+                  - name
                   type: object
                 maxItems: 64
                 type: array
@@ -6498,7 +6502,8 @@ spec:
                         of its machine.'
                       maxLength: 1024
                       type: string
-                  required: []
+                  required:
+                  - pod
                   type: object
                 maxItems: 400
                 type: array

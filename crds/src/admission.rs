@@ -242,7 +242,8 @@ fn check_object(schema: &Value, map: &Map<String, Value>, path: &str, refusals: 
         .flatten()
         .filter_map(Value::as_str)
     {
-        if !map.contains_key(key) {
+        // The API server applies defaults before it validates.
+        if !map.contains_key(key) && schema["properties"][key]["default"].is_null() {
             refuse(key, "is required");
         }
     }

@@ -151,15 +151,13 @@ fn describe(schema: &mut Map<String, Value>) {
     schema.insert("description".to_owned(), Value::String(text));
 }
 
-/// Marks the keys of a map list as required, unless they have a default.
+/// Marks the keys of a map list as required.
 fn require_keys(schema: &mut Map<String, Value>) {
     if let Some(keys) = schema.get("x-kubernetes-list-map-keys").cloned()
         && let Some(items) = schema.get_mut("items").and_then(Value::as_object_mut)
     {
-        let lacks_default = |key: &&Value| items["properties"][key.as_str().unwrap_or_default()]["default"].is_null();
-        let keys = Vec::from_iter(keys.as_array().into_iter().flatten().filter(lacks_default));
         let required = items.entry("required").or_insert_with(|| json!([]));
-        for key in keys {
+        for key in keys.as_array().into_iter().flatten() {
             if let Some(required) = required.as_array_mut()
                 && !required.contains(key)
             {

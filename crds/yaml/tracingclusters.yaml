@@ -3192,6 +3192,7 @@ spec:
                       required:
                       - name
                       - url
+                      - localTenant
                       type: object
                     maxItems: 256
                     type: array
@@ -4664,7 +4665,8 @@ spec:
                           description: "Its target per node. Default: 0."
                           format: int64
                           type: integer
-                      required: []
+                      required:
+                      - name
                       type: object
                     maxItems: 8
                     type: array
@@ -4710,7 +4712,8 @@ spec:
                       description: Its expiry.
                       format: date-time
                       type: string
-                  required: []
+                  required:
+                  - name
                   type: object
                 maxItems: 8
                 type: array
@@ -4961,7 +4964,8 @@ spec:
                       maximum: 2147483647.0
                       minimum: -2147483648.0
                       type: integer
-                  required: []
+                  required:
+                  - name
                   type: object
                 maxItems: 64
                 type: array
@@ -5080,7 +5084,8 @@ spec:
                       description: "Its zone: that of topology.zones, or else that of its machine."
                       maxLength: 1024
                       type: string
-                  required: []
+                  required:
+                  - pod
                   type: object
                 maxItems: 400
                 type: array
