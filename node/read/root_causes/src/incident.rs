@@ -477,7 +477,10 @@ impl Incident {
                 number(100.0 * per_second / all.max(f64::MIN_POSITIVE)),
                 number(per_second)
             );
-            cause.effects.insert(0, Symptom { service, message });
+            // Without affected requests, as after the traffic has ended, there is no present time or share to state.
+            if per_second > 0.0 {
+                cause.effects.insert(0, Symptom { service, message });
+            }
         }
         cause
     }

@@ -115,6 +115,31 @@ fn an_incident_of_three_hours_is_open_once_stays_in_answers_and_ends() {
 }
 
 #[test]
+fn an_answer_states_no_present_harm_after_the_traffic_has_ended() {
+    for every in [1, 5, 15] {
+        let spans = each_second(0..2_400, |at| {
+            let millis = if at >= ONSET { 900 } else { 10 };
+            match at % every {
+                0 => format!("1 0 web server Buy 0 {millis}\n2 1 pay server Charge 0 {millis}"),
+                _ => "1 0 web server Browse 0 10".to_owned(),
+            }
+        });
+        let store = Tables {
+            tables: &[&spans],
+            is_large: false,
+        };
+        for now in [2_640, 2_700, 2_760] {
+            let watch = polled(ONSET..now + 1, |_| vec![&spans]).1;
+            let answer = question(None, now)
+                .answer(&store, &Thresholds::default(), &watch)
+                .now_or_never();
+            let causes = format!("{:?}", answer.unwrap().unwrap().causes);
+            assert!(!causes.contains("now 0 %"), "{every} {now}: {causes}");
+        }
+    }
+}
+
+#[test]
 fn a_silence_is_open_until_requests_return() {
     let all = alerts(12_600, |at| {
         if (ONSET..12_000).contains(&at) {
