@@ -358,7 +358,7 @@ impl ActiveGrant {
         views.all(|view| view == first).then_some(first).ok_or(Denial::Views)
     }
 
-    /// Those of the combined grants that name remote clusters. A query of several tenants has none.
+    /// The combined grants that name remote clusters. A query of several tenants has none.
     pub(super) fn remote_grants(&self, tenants: &[TenantId]) -> Vec<RemoteGrant> {
         let [tenant] = tenants else {
             return Vec::new();

@@ -1,6 +1,6 @@
 //! The [`Querier`] of one request that covers several clusters. Each submodule merges one kind of answer.
 //!
-//! It shows no previews, because a later cluster could displace what an earlier one has found.
+//! This querier shows no previews, because a later cluster could displace what an earlier one has found.
 
 mod counts;
 mod incidents;

@@ -101,7 +101,8 @@ impl<'a> Health<'a> {
 
     /// The cause for which a cluster that is not stalled is not ready, and the remedy.
     fn cause_and_remedy(&self) -> String {
-        let (cluster, operation) = (self.view.cluster, &self.decision.saved.operation);
+        let cluster = self.view.cluster;
+        let operation = &self.decision.saved.operation;
         let namespace = &cluster.namespace;
         let down = self.view.slots().iter().find(|slot| !self.view.is_pod_ready(&slot.pod));
         let remedy = match (&self.pod_failure, down) {

@@ -128,13 +128,13 @@ fn an_answer_states_no_present_harm_after_the_traffic_has_ended() {
             tables: &[&spans],
             is_large: false,
         };
-        for now in [2_640, 2_700, 2_760] {
-            let watch = polled(ONSET..now + 1, |_| vec![&spans]).1;
-            let answer = question(None, now)
+        for asked_at in [2_640, 2_700, 2_760] {
+            let watch = polled(ONSET..asked_at + 1, |_| vec![&spans]).1;
+            let answer = question(None, asked_at)
                 .answer(&store, &Thresholds::default(), &watch)
                 .now_or_never();
             let causes = format!("{:?}", answer.unwrap().unwrap().causes);
-            assert!(!causes.contains("now 0 %"), "{every} {now}: {causes}");
+            assert!(!causes.contains("now 0 %"), "{every} {asked_at}: {causes}");
         }
     }
 }

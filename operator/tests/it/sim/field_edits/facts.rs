@@ -415,7 +415,8 @@ impl Facts {
                 let mut rules = items(&policy["spec"]["ingress"]).into_iter();
                 policy.is_null()
                     || rules.any(|rule| {
-                        let (ports, peers) = (items(&rule["ports"]), items(&rule["from"]));
+                        let ports = items(&rule["ports"]);
+                        let peers = items(&rule["from"]);
                         let has_port = ports.is_empty() || ports.iter().any(|open| open["port"] == port);
                         has_port && (peers.is_empty() || peers.iter().any(|peer| peer["ipBlock"]["cidr"] == network))
                     })

@@ -1,7 +1,7 @@
 //! Answers the questions that another cluster forwards, from this cluster alone.
 //!
-//! They wait in a queue of their own. A query holds its place while it waits for other clusters, so two busy clusters that ask each
-//! other would otherwise block each other's queue.
+//! Forwarded questions wait in a queue of their own. A query holds its place while it waits for other clusters, so two busy
+//! clusters that ask each other would otherwise block each other's queue.
 
 use std::sync::Arc;
 

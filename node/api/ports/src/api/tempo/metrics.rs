@@ -24,7 +24,8 @@ impl Api {
         previews: Option<&Previews>,
     ) -> Result<EncodedAnswer, ApiError> {
         let format = ResponseFormat::of(headers);
-        let (caller, pairs) = (self.caller_of_clusters(headers)?, Params::parse(query)?);
+        let caller = self.caller_of_clusters(headers)?;
+        let pairs = Params::parse(query)?;
         let params = params::parse_metrics(&pairs, shape, &self.rules(&caller))?;
         let plan = params.plan()?;
         let is_explained = wants_explanation(&pairs, &caller)?;

@@ -23,7 +23,8 @@ impl Api {
         previews: Option<&Previews>,
     ) -> Result<EncodedAnswer, ApiError> {
         let format = ResponseFormat::of(headers);
-        let (caller, pairs) = (self.caller_of_clusters(headers)?, Params::parse(query)?);
+        let caller = self.caller_of_clusters(headers)?;
+        let pairs = Params::parse(query)?;
         let plan = params::parse_search(&pairs, &self.rules(&caller))?.plan()?;
         let is_explained = wants_explanation(&pairs, &caller)?;
         let started = Instant::now();

@@ -56,7 +56,8 @@ impl Api {
         query: Option<&str>,
         encode: fn(&ValuesAnswer, ResponseFormat) -> Result<EncodedAnswer, ApiError>,
     ) -> Result<EncodedAnswer, ApiError> {
-        let (caller, format) = (self.caller_of_clusters(headers)?, ResponseFormat::of(headers));
+        let caller = self.caller_of_clusters(headers)?;
+        let format = ResponseFormat::of(headers);
         let params = params::parse_values(&Params::parse(query)?, &self.rules(&caller))?;
         let answer = self.run_values(&caller, field, params, None).await?;
         self.run_encoder(answer.values.bytes(), move || encode(&answer, format))
