@@ -571,8 +571,7 @@ spec:
                                   nullable: true
                                   type: object
                                   x-kubernetes-validations:
-                                  - message: 'an entry has no value: write one, or
-                                      remove the key'
+                                  - message: 'an entry has no value: set one, or remove the key'
                                     rule: self.all(key, type(self[key]) == string)
                                 issuer:
                                   description: 'The issuer: a name in the cluster''s
@@ -595,8 +594,7 @@ spec:
                               - issuer
                               type: object
                               x-kubernetes-validations:
-                              - message: 'claims or subject has no value: write one,
-                                  or remove the key'
+                              - message: 'claims or subject has no value: set one, or remove the key'
                                 rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
                                   has(self.subject)].filter(isSet, isSet))
                             name:
@@ -630,8 +628,7 @@ spec:
                               nullable: true
                               type: object
                               x-kubernetes-validations:
-                              - message: 'an entry has no value: write one, or remove
-                                  the key'
+                              - message: 'an entry has no value: set one, or remove the key'
                                 rule: self.all(key, type(self[key]) == string)
                             roles:
                               description: 'Its permissions. Required. Change: live.'
@@ -677,8 +674,8 @@ spec:
                           - roles
                           type: object
                           x-kubernetes-validations:
-                          - message: 'hide or resource or spans has no value: write
-                              one, or remove the key'
+                          - message: 'hide or resource or spans has no value: set one, or remove
+                              the key'
                             rule: size(dyn(self)) == size([has(self.certificate),
                               has(self.hide), has(self.jwt), has(self.name), has(self.remoteClusters),
                               has(self.resource), has(self.roles), has(self.spans),
@@ -811,9 +808,9 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       mode:
-                        description: 'The treatment of requests without a valid token.
-                          Write it with auth.mode Header or outside exposure. Default:
-                          ProtectReads. Change: live.'
+                        description: 'What happens to requests without a valid token. You must
+                          set it if auth.mode is Header, or if the cluster is exposed
+                          outside Kubernetes. Default: ProtectReads. Change: live.'
                         enum:
                         - Open
                         - Observe
@@ -877,13 +874,12 @@ spec:
                             nullable: true
                             type: object
                             x-kubernetes-validations:
-                            - message: 'an entry has no value: write one, or remove
-                                the key'
+                            - message: 'an entry has no value: set one, or remove the key'
                               rule: self.all(key, type(self[key]) == string)
                         type: object
                         x-kubernetes-validations:
-                        - message: 'matchExpressions or matchLabels has no value:
-                            write one, or remove the key'
+                        - message: 'matchExpressions or matchLabels has no value: set one, or
+                            remove the key'
                           rule: size(dyn(self)) == size([has(self.matchExpressions),
                             has(self.matchLabels)].filter(isSet, isSet))
                     type: object
@@ -957,7 +953,7 @@ spec:
                         x-kubernetes-list-type: set
                       maxTenants:
                         default: 1000
-                        description: 'Most tenants that are created implicitly by
+                        description: 'Maximum number of tenants that are created implicitly by
                           sending spans. Default: 1000. Change: rolling restart.'
                         format: int32
                         maximum: 10000
@@ -1027,13 +1023,12 @@ spec:
                             nullable: true
                             type: object
                             x-kubernetes-validations:
-                            - message: 'an entry has no value: write one, or remove
-                                the key'
+                            - message: 'an entry has no value: set one, or remove the key'
                               rule: self.all(key, type(self[key]) == string)
                         type: object
                         x-kubernetes-validations:
-                        - message: 'matchExpressions or matchLabels has no value:
-                            write one, or remove the key'
+                        - message: 'matchExpressions or matchLabels has no value: set one, or
+                            remove the key'
                           rule: size(dyn(self)) == size([has(self.matchExpressions),
                             has(self.matchLabels)].filter(isSet, isSet))
                     type: object
@@ -1054,7 +1049,7 @@ spec:
                     : []).all(grant, (has(grant.tenantsFrom) || (has(grant.tenants)
                     && size(grant.tenants) > 0)) == ((has(self.mode) ? self.mode :
                     ''None'') == ''Header''))'
-                - message: 'access has no value: write one, or remove the key'
+                - message: 'access has no value: set one, or remove the key'
                   rule: size(dyn(self)) == size([has(self.access), has(self.mode),
                     has(self.tenancy)].filter(isSet, isSet))
               autoscaling:
@@ -1345,9 +1340,9 @@ spec:
                         pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$
                         type: string
                       role:
-                        description: A role of AWS that the nodes assume for this
-                          bucket, with those keys or that identity; with type S3 and
-                          only then.
+                        description: 'An AWS role that the nodes assume for this bucket, using
+                          the backup''s credentials or their own identity; with type
+                          S3 and only then.'
                         properties:
                           arn:
                             description: 'The role''s ARN. Required. Change: rolling
@@ -1427,13 +1422,14 @@ spec:
                       reason: FieldValueInvalid
                       rule: has(self.azure) == (self.type == 'Azure')
                     - fieldPath: .type
-                      message: 'a backup needs a bucket: write S3, GCS or Azure'
+                      message: 'a backup needs a bucket: use S3, GCS or Azure'
                       reason: FieldValueInvalid
                       rule: self.type != 'Filesystem'
                   suspended:
                     default: false
-                    description: 'Makes no snapshots, as for a cluster that only restores
-                      one. Default: false. Change: rolling restart.'
+                    description: 'Whether snapshots are suspended, for example in a cluster
+                      that only restores one. Default: false. Change: rolling
+                      restart.'
                     type: boolean
                   takeOver:
                     description: 'The id of another cluster whose backup this one
@@ -1444,9 +1440,9 @@ spec:
                     pattern: ^[0-9a-f]{32}$
                     type: string
                   verifyPeriod:
-                    description: 'The runs together read both copies of every object
-                      once in this time, and replace a damaged one. Default: 7d. Change:
-                      rolling restart.'
+                    description: 'How often every object is verified in both buckets. Backup
+                      runs replace a damaged copy. Default: 7d. Change: rolling
+                      restart.'
                     maxLength: 35
                     minLength: 2
                     pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
@@ -1514,9 +1510,9 @@ spec:
                     type: object
                   mode:
                     default: SelfSigned
-                    description: 'Source of the certificate that nodes present to
-                      clients. Lifetimes are those of tls. Default: SelfSigned. Change:
-                      rolling restart.'
+                    description: 'Source of the certificate that nodes present to clients.
+                      The lifetimes in spec.tls apply to it too. Default:
+                      SelfSigned. Change: rolling restart.'
                     enum:
                     - Disabled
                     - SelfSigned
@@ -1596,10 +1592,11 @@ spec:
                     type: object
                 type: object
               config:
-                description: 'Node settings that are merged over the operator''s,
-                  in the form of the node''s settings file. A last resort: it shows
-                  as condition ConfigOverridden. Its rules of redaction are added
-                  to those of limits.redact. Default: nothing. Change: live for limits,
+                description: 'Node settings that are merged over the operator''s, in the
+                  form of the node''s settings file. Use it only for settings
+                  that have no field; the condition ConfigOverridden reports
+                  it. Its redaction rules are added to the rules in
+                  limits.redact. Default: nothing. Change: live for limits,
                   else rolling restart.'
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
@@ -1626,7 +1623,7 @@ spec:
                           Change: live.'
                         type: boolean
                       hostnames:
-                        description: 'Host names. Default: those of the Gateway''s
+                        description: 'Host names. Default: the host names of the Gateway''s
                           listener. Change: live.'
                         items:
                           maxLength: 253
@@ -1685,8 +1682,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Annotations. Default: those that raise nginx''s
-                          body size limit to that of the nodes. Change: live.'
+                        description: 'Annotations. Default: annotations that raise nginx''s body
+                          size limit to the nodes'' limit. Change: live.'
                         maxProperties: 32
                         type: object
                       className:
@@ -1701,8 +1698,8 @@ spec:
                           Change: live.'
                         type: boolean
                       host:
-                        description: 'Host name; the paths are those of the node''s
-                          own ports. Default: none. Change: live.'
+                        description: 'Host name. The paths are the same as on the node''s own
+                          ports. Default: none. Change: live.'
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1735,10 +1732,10 @@ spec:
                           Change: live.'
                         type: boolean
                       extraEgress:
-                        description: 'Egress rules in addition to those for other
-                          nodes, DNS and the object store. For a store behind an in-cluster
-                          Service, the ports of its pods are allowed. Default: none.
-                          Change: live.'
+                        description: 'Egress rules in addition to the built-in rules for other
+                          nodes, DNS and the object store. For a store behind an
+                          in-cluster Service, the ports of its pods are allowed.
+                          Default: none. Change: live.'
                         items:
                           description: NetworkPolicyEgressRule describes a particular
                             set of traffic that is allowed out of pods matched by
@@ -1963,9 +1960,9 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       extraIngress:
-                        description: 'Ingress rules in addition to those for senders,
-                          readers, other nodes and the operator. Default: none. Change:
-                          live.'
+                        description: 'Ingress rules in addition to the built-in rules for
+                          senders, readers, other nodes and the operator. Default:
+                          none. Change: live.'
                         items:
                           description: NetworkPolicyIngressRule describes a particular
                             set of traffic that is allowed to the pods matched by
@@ -2505,10 +2502,10 @@ spec:
                     type: object
                   preferSameZone:
                     default: Auto
-                    description: 'Whether the ingest Service leads a sender to a node
-                      of its own zone, while one is ready there. Write Never if most
-                      senders are in one zone. Default: Auto. Change: live, for new
-                      connections.'
+                    description: 'Whether the ingest Service routes a sender to a node in its
+                      own zone, while one is ready there. Set Never if most
+                      senders are in one zone. Default: Auto. Change: live, for
+                      new connections.'
                     enum:
                     - Auto
                     - Always
@@ -2741,10 +2738,10 @@ spec:
                           Change: live.'
                         type: boolean
                       enabled:
-                        description: 'Whether the cluster''s own data source is created,
-                          which shows all its spans. Those of tenants and views do
-                          not depend on it. Default: true, unless a grant has a view
-                          of these spans. Change: live.'
+                        description: 'Whether the cluster''s own data source is created, which
+                          shows all its spans. The data sources of tenants and views
+                          do not depend on this field. Default: true, unless a grant
+                          has a view of these spans. Change: live.'
                         type: boolean
                       isDefault:
                         default: false
@@ -2801,8 +2798,8 @@ spec:
                         type: boolean
                       enabled:
                         default: Auto
-                        description: 'When these objects are created; Auto: if the
-                          kind is served. Default: Auto. Change: live.'
+                        description: 'When these objects are created; Auto: if their CRD is
+                          installed. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -2911,10 +2908,10 @@ spec:
                         maxLength: 63
                         type: string
                       namespace:
-                        description: 'Namespace to write to. The data sources bring
-                          their read tokens there. Default: the one that Grafana''s
-                          sidecar watches, if that Grafana may have the tokens. Change:
-                          live.'
+                        description: 'Namespace in which the data sources are created, together
+                          with their read tokens. Default: the one that Grafana''s
+                          sidecar watches, if that Grafana may have the tokens.
+                          Change: live.'
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -2992,8 +2989,9 @@ spec:
                     pattern: ^https?://[^ ?#|>]+$
                     type: string
                   receivers:
-                    description: 'Each receiver that matches an incident is told when
-                      it opens and when it ends. Default: none. Change: rolling restart.'
+                    description: 'Each receiver that matches an incident is notified when it
+                      opens and when it ends. Default: none. Change: rolling
+                      restart.'
                     items:
                       description: A receiver of notifications.
                       properties:
@@ -3099,9 +3097,9 @@ spec:
                           minLength: 1
                           type: string
                         services:
-                          description: 'Only incidents that lie in these services
-                            or affect them; * stands for any text. Default: any. Change:
-                            rolling restart.'
+                          description: 'Only incidents that begin in these services or affect them;
+                            * stands for any text. Default: any. Change: rolling
+                            restart.'
                           items:
                             maxLength: 253
                             type: string
@@ -3429,8 +3427,9 @@ spec:
                     pattern: ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   maxLiveTraces:
-                    description: 'Traces of a tenant that may be live at once in one
-                      shard. Default: the node''s, 100000. Change: live.'
+                    description: 'Maximum number of a tenant''s traces that one shard holds
+                      in memory before they are flushed. Default: the node''s,
+                      100000. Change: live.'
                     format: int32
                     maximum: 100000000
                     minimum: 1
@@ -3596,7 +3595,7 @@ spec:
                     description: 'The default rules of redaction that are switched
                       off. The others apply after redact. Default: none. Change: live.'
                     items:
-                      description: A built-in rule that applies without being written.
+                      description: 'A built-in rule that applies by default.'
                       enum:
                       - header-credentials
                       - url-credentials
@@ -3617,7 +3616,7 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'redact has no value: write one, or remove the key'
+                - message: 'redact has no value: set one, or remove the key'
                   rule: size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces), has(self.maxSearchRange),
                     has(self.maxTraceBytes), has(self.maximum), has(self.prices),
@@ -3692,14 +3691,14 @@ spec:
                     - trace
                     type: string
                   podMonitor:
-                    description: 'Prometheus operator''s PodMonitor, for set-ups that
-                      select those. Default: none.'
+                    description: 'Prometheus operator''s PodMonitor, for a Prometheus that
+                      selects PodMonitors. Default: none.'
                     properties:
                       enabled:
                         default: Auto
-                        description: 'When the object is created; Auto: if PodMonitor
-                          is served and ServiceMonitor is not. Default: Auto. Change:
-                          live.'
+                        description: 'When the object is created; Auto: if the CRD of PodMonitor
+                          is installed and the CRD of ServiceMonitor is not. Default:
+                          Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -3709,8 +3708,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Labels by which Prometheus selects it. Default:
-                          those that a Prometheus resource asks for. Change: live.'
+                        description: 'Labels by which Prometheus selects it. Default: the labels
+                          that a Prometheus resource selects. Change: live.'
                         maxProperties: 32
                         type: object
                     type: object
@@ -3729,8 +3728,8 @@ spec:
                         x-kubernetes-list-type: set
                       enabled:
                         default: Auto
-                        description: 'When the object is created; Auto: if the kind
-                          is served. Default: Auto. Change: live.'
+                        description: 'When the object is created; Auto: if its CRD is installed.
+                          Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -3740,8 +3739,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Labels by which Prometheus selects it. Default:
-                          those that a Prometheus resource asks for. Change: live.'
+                        description: 'Labels by which Prometheus selects it. Default: the labels
+                          that a Prometheus resource selects. Change: live.'
                         maxProperties: 32
                         type: object
                       runbook:
@@ -3758,8 +3757,8 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: 'When the object is created; Auto: if the kind
-                          is served. Default: Auto. Change: live.'
+                        description: 'When the object is created; Auto: if its CRD is installed.
+                          Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -3777,8 +3776,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Labels by which Prometheus selects it. Default:
-                          those that a Prometheus resource asks for. Change: live.'
+                        description: 'Labels by which Prometheus selects it. Default: the labels
+                          that a Prometheus resource selects. Change: live.'
                         maxProperties: 32
                         type: object
                     type: object
@@ -3807,10 +3806,10 @@ spec:
                     x-kubernetes-list-type: atomic
                   autoReplaceAfter:
                     default: 30m
-                    description: 'How long a node may be without its volume, or wait
-                      for one on a drained machine, before the operator replaces it;
-                      0s never. It does so only while everything the node held has
-                      another copy. Default: 30m. Change: live.'
+                    description: 'How long a node may be without its volume, or wait for one
+                      on a drained machine, before the operator replaces it. 0s
+                      turns replacement off. A node is replaced only if all its
+                      data has another copy. Default: 30m. Change: live.'
                     maxLength: 35
                     minLength: 2
                     pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
@@ -3893,8 +3892,8 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
               priorityClassName:
-                description: 'PriorityClass of the pods. Default: that of Kubernetes.
-                  Change: rolling restart.'
+                description: 'PriorityClass of the pods. Default: the default
+                  PriorityClass of Kubernetes. Change: rolling restart.'
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -4058,8 +4057,8 @@ spec:
                     type: object
                 type: object
               remoteClusters:
-                description: 'The other clusters that a query may cover, such as those
-                  of other regions. Default: none.'
+                description: 'The other clusters that a query may cover, for example in
+                  other regions. Default: none.'
                 properties:
                   clusters:
                     description: 'The clusters, at most 16 for each local tenant.
@@ -4234,8 +4233,8 @@ spec:
                     type: string
                   deleteGrace:
                     default: 1h
-                    description: 'Time between leaving the catalog and being deleted
-                      from the bucket; longer than the longest query. Default: 1h.
+                    description: 'How long a replaced or expired block stays in the bucket.
+                      It must be longer than the longest query. Default: 1h.
                       Change: rolling restart.'
                     maxLength: 35
                     minLength: 2
@@ -4275,9 +4274,9 @@ spec:
                     nullable: true
                     type: number
                   maxBytes:
-                    description: 'Size budget of all tenants together: beyond it the
-                      oldest blocks are deleted, but never those of the last hour.
-                      Default: none. Change: live.'
+                    description: 'Size budget of all tenants together: above this size the
+                      oldest blocks are deleted, but never the blocks of the last
+                      hour. Default: none. Change: live.'
                     maxLength: 18
                     pattern: ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
@@ -4344,8 +4343,8 @@ spec:
                     * 3600 + int(''0'' + self.thinAfter.find(''[0-9]+m'').find(''[0-9]+''))
                     * 60 + int(''0'' + self.thinAfter.find(''[0-9]+s'').find(''[0-9]+''))
                     * 1) >= 3600'
-                - message: 'default or erase or keep or keepPercent or thinAfter has
-                    no value: write one, or remove the key'
+                - message: 'default or erase or keep or keepPercent or thinAfter has no
+                    value: set one, or remove the key'
                   rule: size(dyn(self)) == size([has(self.default), has(self.deleteGrace),
                     has(self.erase), has(self.keep), has(self.keepPercent), has(self.maxBytes),
                     has(self.maxBytesPerTenant), has(self.maximum), has(self.thinAfter)].filter(isSet,
@@ -4460,8 +4459,8 @@ spec:
                     type: object
                   maxReplicas:
                     default: 4
-                    description: 'Maximum number of scanners. The default scan budget
-                      of a query counts on this many, so with mode External write
+                    description: 'Maximum number of scanners. A query''s default scan budget
+                      assumes this many scanners, so with mode External, set it to
                       the autoscaler''s maximum. Default: 4. Change: live.'
                     format: int32
                     maximum: 500
@@ -4525,8 +4524,8 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                     type: object
                   priorityClassName:
-                    description: 'PriorityClass of the scanners. Default: that of
-                      Kubernetes. Change: scanners restart.'
+                    description: 'PriorityClass of the scanners. Default: the default
+                      PriorityClass of Kubernetes. Change: scanners restart.'
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -4573,8 +4572,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Annotations in addition to those for the mode
-                          of the credentials. Default: none. Change: live.'
+                        description: 'Annotations in addition to the ones that the credentials''
+                          mode requires. Default: none. Change: live.'
                         maxProperties: 32
                         type: object
                       create:
@@ -4609,8 +4608,8 @@ spec:
                     - name
                     type: object
                   tolerations:
-                    description: 'Taints that scanners tolerate, such as those of
-                      spot machines; spec.tolerations does not apply. Default: none.
+                    description: 'Taints that scanners tolerate, for example on spot
+                      machines; spec.tolerations does not apply. Default: none.
                       Change: scanners restart.'
                     items:
                       description: The pod this Toleration is attached to tolerates
@@ -4671,8 +4670,8 @@ spec:
                     additionalProperties:
                       maxLength: 1024
                       type: string
-                    description: 'Annotations in addition to those for credentials.mode.
-                      Default: none. Change: live.'
+                    description: 'Annotations in addition to the ones that credentials.mode
+                      requires. Default: none. Change: live.'
                     maxProperties: 32
                     type: object
                   create:
@@ -4935,10 +4934,10 @@ spec:
                   scrape:
                     default: Auto
                     description: 'Whether Prometheus operator''s PodMonitor lets Prometheus
-                      scrape them; Auto: if the kind is served, the metrics are generated
-                      and remoteWrite is empty. Several tenants need auth.access for
-                      it; their series have the label tenant. Default: Auto. Change:
-                      live.'
+                      scrape them; Auto: if its CRD is installed, the metrics are
+                      generated and remoteWrite is empty. Several tenants need
+                      auth.access for it; their series have the label tenant.
+                      Default: Auto. Change: live.'
                     enum:
                     - Auto
                     - Always
@@ -4946,8 +4945,9 @@ spec:
                     type: string
                   tenantLabel:
                     description: 'Label that names the tenant in the series of remoteWrite.
-                      Empty: there is none, and only X-Scope-OrgID tells tenants apart.
-                      Default: tenant with auth.mode Header. Change: live.'
+                      If it is empty, there is no label, and only X-Scope-OrgID
+                      identifies the tenant. Default: tenant with auth.mode
+                      Header. Change: live.'
                     maxLength: 63
                     pattern: ^([a-zA-Z][a-zA-Z0-9_]*)?$
                     type: string
@@ -5654,15 +5654,15 @@ spec:
                 : [''ReadWriteOnce''])'
             - fieldPath: .auth.access.mode
               message: 'omitting Required would admit every sender, and could be a
-                mistake: write ProtectReads for that'
+                mistake: if you intend that, set ProtectReads'
               reason: FieldValueForbidden
               rule: '(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.mode)
                 ? oldSelf.auth.access.mode : '''') != ''Required'' || (has(self.auth)
                 && has(self.auth.access) && has(self.auth.access.mode) ? self.auth.access.mode
                 : '''') != '''''
             - fieldPath: .auth.access.mode
-              message: 'must be written with auth.mode Header: Required, or ProtectReads
-                to let any client send spans for any tenant'
+              message: 'must be set with auth.mode Header: use Required, or
+                ProtectReads to let any client send spans for any tenant'
               optionalOldSelf: true
               reason: FieldValueRequired
               rule: '!((has(self.auth) && has(self.auth.mode) ? self.auth.mode : ''None'')
@@ -5673,8 +5673,9 @@ spec:
                 && has(oldSelf.value().auth.access.mode) ? oldSelf.value().auth.access.mode
                 : '''') == '''')'
             - fieldPath: .auth.access.mode
-              message: 'must be written where exposure leads to the nodes from outside:
-                Required, or ProtectReads to let anybody send spans'
+              message: 'must be set if exposure makes the nodes reachable from
+                outside: use Required, or ProtectReads to let anybody send
+                spans'
               optionalOldSelf: true
               reason: FieldValueRequired
               rule: '!(((has(self.exposure) && has(self.exposure.service) && has(self.exposure.service.type)
@@ -5817,29 +5818,29 @@ spec:
                 ? self.scanners.credentials.mode : ''Static'') != ''PodIdentity''
                 || self.storage.type == ''S3'''
             - fieldPath: .limits.redact
-              message: 'omitting the rules would store secrets, and could be a mistake:
-                write redact: [] to remove them'
+              message: 'omitting the rules would store secrets, and could be a
+                mistake: set redact: [] to remove them'
               reason: FieldValueForbidden
               rule: (has(self.limits) && has(self.limits.redact)) || !(has(oldSelf.limits)
                 && has(oldSelf.limits.redact) && size(oldSelf.limits.redact) > 0)
             - fieldPath: .retention.erase
               message: 'omitting the rules would end their erasure, and could be a
-                mistake: write erase: [] to remove them'
+                mistake: set erase: [] to remove them'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.erase)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.erase) && size(oldSelf.retention.erase) >
                 0)
             - fieldPath: .retention.keep
               message: 'omitting the rules could delete their traces, and could be
-                a mistake: write keep: [] to remove them'
+                a mistake: set keep: [] to remove them'
               reason: FieldValueForbidden
               rule: '(has(self.retention) && has(self.retention.keep)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.keep) && size(oldSelf.retention.keep) > 0
                 && (has(self.retention) && has(self.retention.thinAfter) || (has(self.auth)
                 && has(self.auth.mode) ? self.auth.mode : ''None'') == ''Header''))'
             - fieldPath: .retention.keepPercent
-              message: 'omitting it could delete the sampled traces, and could be
-                a mistake: write keepPercent: 0 for that'
+              message: 'omitting it could delete the sampled traces, and could be a
+                mistake: if you intend that, set keepPercent: 0'
               reason: FieldValueForbidden
               rule: '(has(self.retention) && has(self.retention.keepPercent)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.keepPercent) && double(oldSelf.retention.keepPercent)
@@ -5848,7 +5849,7 @@ spec:
                 == ''Header''))'
             - fieldPath: .auth.access.grants
               message: 'omitting the grants would end their views, and could be a
-                mistake: write grants: [] to remove them'
+                mistake: set grants: [] to remove them'
               reason: FieldValueForbidden
               rule: '(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants))
                 || !(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants)
@@ -5856,7 +5857,8 @@ spec:
                 ? size(grant.hide) : 0) > 0))'
             - fieldPath: .auth.access.grants
               message: 'a grant would lose spans or hide, which could be a mistake:
-                write hide: [] to hide nothing, and rename a grant to show all spans'
+                set hide: [] to hide nothing, and rename a grant to show all
+                spans'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants)
                 && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants))
@@ -5865,7 +5867,7 @@ spec:
                 (has(grant.hide) || !has(old.hide) || size(old.hide) == 0)))))'
             - fieldPath: .auth.access.grants
               message: 'a grant would fix fewer attributes of resource, which could
-                be a mistake: rename the grant for that'
+                be a mistake: if you intend that, rename the grant'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants)
                 && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants))
@@ -5873,8 +5875,8 @@ spec:
                 grant.name != old.name || ((has(grant.resource) ? size(grant.resource)
                 : 0) >= (has(old.resource) ? size(old.resource) : 0)))))'
             - fieldPath: .auth.access.grants
-              message: 'a grant''s jwt would lose its subject or a claim, which could
-                be a mistake: rename the grant for that'
+              message: 'a grant''s jwt would lose its subject or a claim, which
+                could be a mistake: if you intend that, rename the grant'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants)
                 && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants))
@@ -5884,8 +5886,8 @@ spec:
                 (has(old.jwt.subject) ? 1 : 0) + (has(old.jwt.claims) ? size(old.jwt.claims)
                 : 0)))))'
             - fieldPath: .retention.default
-              message: 'omitting it would shorten the retention, and could be a mistake:
-                write default: 14d for that'
+              message: 'omitting it would shorten the retention, and could be a
+                mistake: if you intend that, set default: 14d'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.default)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.default) && (int('0' + oldSelf.retention.default.find('[0-9]+y').find('[0-9]+'))
@@ -5896,15 +5898,16 @@ spec:
                 * 60 + int('0' + oldSelf.retention.default.find('[0-9]+s').find('[0-9]+'))
                 * 1) > 14 * 86400)
             - fieldPath: .auth
-              message: 'omitting it would merge the tenants, and could be a mistake:
-                write auth.mode: None for that'
+              message: 'omitting it would merge the tenants, and could be a
+                mistake: if you intend that, set auth.mode: None'
               reason: FieldValueForbidden
               rule: '(has(self.auth)) || !(has(oldSelf.auth) && (has(oldSelf.auth)
                 && has(oldSelf.auth.mode) ? oldSelf.auth.mode : ''None'') == ''Header'')'
             - fieldPath: .auth.tenancy.namespaceSelector
               message: 'would lose a requirement and select more namespaces, which
-                could be a mistake: replace it with the expression {key: kubernetes.io/metadata.name,
-                operator: Exists} for that'
+                could be a mistake: if you intend that, replace it with the
+                expression {key: kubernetes.io/metadata.name, operator:
+                Exists}'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.tenancy) && has(self.auth.tenancy.namespaceSelector)
                 && has(oldSelf.auth) && has(oldSelf.auth.tenancy) && has(oldSelf.auth.tenancy.namespaceSelector))
@@ -5918,8 +5921,9 @@ spec:
                 : 0))'
             - fieldPath: .auth.access.senderNamespaceSelector
               message: 'would lose a requirement and select more namespaces, which
-                could be a mistake: replace it with the expression {key: kubernetes.io/metadata.name,
-                operator: Exists} for that'
+                could be a mistake: if you intend that, replace it with the
+                expression {key: kubernetes.io/metadata.name, operator:
+                Exists}'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.access) && has(self.auth.access.senderNamespaceSelector)
                 && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.senderNamespaceSelector))
@@ -5932,8 +5936,8 @@ spec:
                 ? size(oldSelf.auth.access.senderNamespaceSelector.matchExpressions.filter(one,
                 one.key != ''kubernetes.io/metadata.name'' || one.operator != ''Exists''))
                 : 0))'
-            - message: 'auth or limits or retention has no value: write one, or remove
-                the key'
+            - message: 'auth or limits or retention has no value: set one, or
+                remove the key'
               rule: size(dyn(self)) == size([has(self.auth), has(self.autoscaling),
                 has(self.backup), has(self.clientTls), has(self.commonMetadata), has(self.config),
                 has(self.deletionPolicy), has(self.exposure), has(self.grafana), has(self.hibernated),
@@ -6498,8 +6502,8 @@ spec:
                       format: int64
                       type: integer
                     zone:
-                      description: 'Its zone: that of topology.zones, or else that
-                        of its machine.'
+                      description: 'The node''s zone: the one it has in topology.zones, or else
+                        its machine''s zone.'
                       maxLength: 1024
                       type: string
                   required:
@@ -6897,8 +6901,8 @@ spec:
                     format: date-time
                     type: string
                   usedBytes:
-                    description: 'Bytes under the prefix: those of usage, and those
-                      that wait for their deletion.'
+                    description: 'Bytes under the prefix: usage.storedBytes, plus the objects
+                      that wait for deletion.'
                     format: int64
                     type: integer
                 type: object
@@ -7210,8 +7214,7 @@ spec:
                               nullable: true
                               type: object
                               x-kubernetes-validations:
-                              - message: 'an entry has no value: write one, or remove
-                                  the key'
+                              - message: 'an entry has no value: set one, or remove the key'
                                 rule: self.all(key, type(self[key]) == string)
                             issuer:
                               description: 'The issuer: a name in the cluster''s auth.access.issuers,
@@ -7233,8 +7236,7 @@ spec:
                           - issuer
                           type: object
                           x-kubernetes-validations:
-                          - message: 'claims or subject has no value: write one, or
-                              remove the key'
+                          - message: 'claims or subject has no value: set one, or remove the key'
                             rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
                               has(self.subject)].filter(isSet, isSet))
                         name:
@@ -7269,8 +7271,7 @@ spec:
                           nullable: true
                           type: object
                           x-kubernetes-validations:
-                          - message: 'an entry has no value: write one, or remove
-                              the key'
+                          - message: 'an entry has no value: set one, or remove the key'
                             rule: self.all(key, type(self[key]) == string)
                         roles:
                           description: 'Its permissions: Read, Write or both. Required.
@@ -7300,8 +7301,8 @@ spec:
                       - roles
                       type: object
                       x-kubernetes-validations:
-                      - message: 'hide or resource or spans has no value: write one,
-                          or remove the key'
+                      - message: 'hide or resource or spans has no value: set one, or remove
+                          the key'
                         rule: size(dyn(self)) == size([has(self.hide), has(self.jwt),
                           has(self.name), has(self.remoteClusters), has(self.resource),
                           has(self.roles), has(self.spans)].filter(isSet, isSet))
@@ -7329,8 +7330,7 @@ spec:
                           nullable: true
                           type: object
                           x-kubernetes-validations:
-                          - message: 'an entry has no value: write one, or remove
-                              the key'
+                          - message: 'an entry has no value: set one, or remove the key'
                             rule: self.all(key, type(self[key]) == string)
                         issuer:
                           description: 'The issuer: a name in the cluster''s auth.access.issuers,
@@ -7352,8 +7352,7 @@ spec:
                       - issuer
                       type: object
                       x-kubernetes-validations:
-                      - message: 'claims or subject has no value: write one, or remove
-                          the key'
+                      - message: 'claims or subject has no value: set one, or remove the key'
                         rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
                           has(self.subject)].filter(isSet, isSet))
                     maxItems: 16
@@ -7439,14 +7438,15 @@ spec:
                         type: string
                     type: object
                   enabled:
-                    description: 'Whether the data source of the whole tenant is created,
-                      if the cluster has one per tenant. Those of its views do not
-                      depend on it. Default: true, unless a grant has a view of the
-                      tenant. Change: live.'
+                    description: 'Whether the data source of the whole tenant is created, if
+                      the cluster has one per tenant. The data sources of its
+                      views do not depend on this field. Default: true, unless a
+                      grant has a view of the tenant. Change: live.'
                     type: boolean
                   name:
-                    description: 'Its name in Grafana, after that of the cluster''s
-                      data source. Default: the display name. Change: live.'
+                    description: 'Its name in Grafana. The name of the cluster''s data source
+                      is put in front of it. Default: the display name. Change:
+                      live.'
                     maxLength: 190
                     minLength: 1
                     type: string
@@ -7783,7 +7783,7 @@ spec:
                       off. Replaces the cluster''s list. Default: the cluster''s.
                       Change: live.'
                     items:
-                      description: A built-in rule that applies without being written.
+                      description: 'A built-in rule that applies by default.'
                       enum:
                       - header-credentials
                       - url-credentials
@@ -7796,7 +7796,7 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
                 x-kubernetes-validations:
-                - message: 'redact has no value: write one, or remove the key'
+                - message: 'redact has no value: set one, or remove the key'
                   rule: size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces), has(self.maxSearchRange),
                     has(self.maxTraceBytes), has(self.queryConcurrency), has(self.redact),
@@ -7848,9 +7848,9 @@ spec:
                     nullable: true
                     type: number
                   maxBytes:
-                    description: 'Size budget of this tenant: beyond it its oldest
-                      blocks are deleted, but never those of the last hour. Default:
-                      none. Change: live.'
+                    description: 'Size budget of this tenant: above this size its oldest
+                      blocks are deleted, but never the blocks of the last hour.
+                      Default: none. Change: live.'
                     maxLength: 18
                     pattern: ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
@@ -7886,8 +7886,8 @@ spec:
                     * 3600 + int(''0'' + self.thinAfter.find(''[0-9]+m'').find(''[0-9]+''))
                     * 60 + int(''0'' + self.thinAfter.find(''[0-9]+s'').find(''[0-9]+''))
                     * 1) >= 3600'
-                - message: 'default or erase or keep or keepPercent or thinAfter has
-                    no value: write one, or remove the key'
+                - message: 'default or erase or keep or keepPercent or thinAfter has no
+                    value: set one, or remove the key'
                   rule: size(dyn(self)) == size([has(self.default), has(self.erase),
                     has(self.keep), has(self.keepPercent), has(self.maxBytes), has(self.thinAfter)].filter(isSet,
                     isSet))
@@ -8144,42 +8144,43 @@ spec:
               rule: '(has(self.tenantId) ? self.tenantId : '''') == (has(oldSelf.tenantId)
                 ? oldSelf.tenantId : '''')'
             - fieldPath: .limits.redact
-              message: 'omitting the rules would store secrets, and could be a mistake:
-                write redact: [] to remove them'
+              message: 'omitting the rules would store secrets, and could be a
+                mistake: set redact: [] to remove them'
               reason: FieldValueForbidden
               rule: (has(self.limits) && has(self.limits.redact)) || !(has(oldSelf.limits)
                 && has(oldSelf.limits.redact) && size(oldSelf.limits.redact) > 0)
             - fieldPath: .retention.erase
               message: 'omitting the rules would end their erasure, and could be a
-                mistake: write erase: [] to remove them'
+                mistake: set erase: [] to remove them'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.erase)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.erase) && size(oldSelf.retention.erase) >
                 0)
             - fieldPath: .retention.keep
               message: 'omitting the rules could delete their traces, and could be
-                a mistake: write keep: [] to remove them'
+                a mistake: set keep: [] to remove them'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.keep)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.keep) && size(oldSelf.retention.keep) > 0
                 && true)
             - fieldPath: .retention.keepPercent
-              message: 'omitting it could delete the sampled traces, and could be
-                a mistake: write keepPercent: 0 for that'
+              message: 'omitting it could delete the sampled traces, and could be a
+                mistake: if you intend that, set keepPercent: 0'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.keepPercent)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.keepPercent) && double(oldSelf.retention.keepPercent)
                 > 0.0 && true)
             - fieldPath: .access.grants
               message: 'omitting the grants would end their views, and could be a
-                mistake: write grants: [] to remove them'
+                mistake: set grants: [] to remove them'
               reason: FieldValueForbidden
               rule: '(has(self.access) && has(self.access.grants)) || !(has(oldSelf.access)
                 && has(oldSelf.access.grants) && oldSelf.access.grants.exists(grant,
                 has(grant.spans) || (has(grant.hide) ? size(grant.hide) : 0) > 0))'
             - fieldPath: .access.grants
               message: 'a grant would lose spans or hide, which could be a mistake:
-                write hide: [] to hide nothing, and rename a grant to show all spans'
+                set hide: [] to hide nothing, and rename a grant to show all
+                spans'
               reason: FieldValueForbidden
               rule: '!(has(self.access) && has(self.access.grants) && has(oldSelf.access)
                 && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old,
@@ -8188,7 +8189,7 @@ spec:
                 == 0)))))'
             - fieldPath: .access.grants
               message: 'a grant would fix fewer attributes of resource, which could
-                be a mistake: rename the grant for that'
+                be a mistake: if you intend that, rename the grant'
               reason: FieldValueForbidden
               rule: '!(has(self.access) && has(self.access.grants) && has(oldSelf.access)
                 && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old,
@@ -8196,8 +8197,8 @@ spec:
                 ? size(grant.resource) : 0) >= (has(old.resource) ? size(old.resource)
                 : 0)))))'
             - fieldPath: .access.grants
-              message: 'a grant''s jwt would lose its subject or a claim, which could
-                be a mistake: rename the grant for that'
+              message: 'a grant''s jwt would lose its subject or a claim, which
+                could be a mistake: if you intend that, rename the grant'
               reason: FieldValueForbidden
               rule: '!(has(self.access) && has(self.access.grants) && has(oldSelf.access)
                 && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old,
@@ -8206,14 +8207,14 @@ spec:
                 ? size(grant.jwt.claims) : 0) >= (has(old.jwt.subject) ? 1 : 0) +
                 (has(old.jwt.claims) ? size(old.jwt.claims) : 0)))))'
             - fieldPath: .retention.default
-              message: 'omitting it could delete more, and could be a mistake: write
-                the cluster''s value for that'
+              message: 'omitting it could delete more, and could be a mistake: if
+                you intend that, set it to the cluster''s value'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.default)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.default) && true)
             - fieldPath: .retention.thinAfter
-              message: 'omitting it could delete more, and could be a mistake: write
-                the cluster''s value for that'
+              message: 'omitting it could delete more, and could be a mistake: if
+                you intend that, set it to the cluster''s value'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.thinAfter)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.thinAfter) && true)
@@ -8228,7 +8229,7 @@ spec:
                 in oldSelf.access.readers || reader.issuer != old.issuer || (has(reader.subject)
                 ? 1 : 0) + (has(reader.claims) ? size(reader.claims) : 0) >= (has(old.subject)
                 ? 1 : 0) + (has(old.claims) ? size(old.claims) : 0))))'
-            - message: 'limits or retention has no value: write one, or remove the
+            - message: 'limits or retention has no value: set one, or remove the
                 key'
               rule: size(dyn(self)) == size([has(self.access), has(self.clusterRef),
                 has(self.deletionPolicy), has(self.displayName), has(self.grafana),

@@ -190,7 +190,7 @@ pub struct TracingClusterSpec {
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub tolerations: Vec<Toleration>,
 
-    /// PriorityClass of the pods. Default: that of Kubernetes. Change: rolling restart.
+    /// PriorityClass of the pods. Default: the default PriorityClass of Kubernetes. Change: rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
@@ -218,7 +218,7 @@ pub struct TracingClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incidents: Option<Box<incidents::Incidents>>,
 
-    /// The other clusters that a query may cover, such as those of other regions. Default: none.
+    /// The other clusters that a query may cover, for example in other regions. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote_clusters: Option<Box<remote_clusters::RemoteClusters>>,
 
@@ -295,8 +295,9 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub service_account: ServiceAccount,
 
-    /// Node settings that are merged over the operator's, in the form of the node's settings file. A last resort: it
-    /// shows as condition ConfigOverridden. Its rules of redaction are added to those of limits.redact. Default: nothing. Change: live for limits, else rolling restart.
+    /// Node settings that are merged over the operator's, in the form of the node's settings file. Use it only for
+    /// settings that have no field; the condition ConfigOverridden reports it. Its redaction rules are added to the
+    /// rules in limits.redact. Default: nothing. Change: live for limits, else rolling restart.
     #[serde(default)]
     #[schemars(schema_with = "free_form")]
     pub config: serde_json::Map<String, Value>,
@@ -440,7 +441,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             FORBIDDEN,
             ".auth.access.mode",
-            "omitting Required would admit every sender, and could be a mistake: write ProtectReads for that",
+            "omitting Required would admit every sender, and could be a mistake: if you intend that, set ProtectReads",
             format!(
                 "{} != 'Required' || {} != ''",
                 access_mode("oldSelf"),
@@ -450,7 +451,7 @@ fn cluster_rules() -> Vec<Rule> {
         ratcheted(
             REQUIRED,
             ".auth.access.mode",
-            "must be written with auth.mode Header: Required, or ProtectReads to let any client send spans for any tenant",
+            "must be set with auth.mode Header: use Required, or ProtectReads to let any client send spans for any tenant",
             |spec| {
                 format!(
                     "{} == 'Header' && {} == ''",
@@ -462,7 +463,7 @@ fn cluster_rules() -> Vec<Rule> {
         ratcheted(
             REQUIRED,
             ".auth.access.mode",
-            "must be written where exposure leads to the nodes from outside: Required, or ProtectReads to let anybody send spans",
+            "must be set if exposure makes the nodes reachable from outside: use Required, or ProtectReads to let anybody send spans",
             |spec| format!("({}) && {} == ''", is_exposed(spec), access_mode(spec)),
         ),
         rule(

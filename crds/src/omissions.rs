@@ -20,12 +20,12 @@ pub(crate) fn of_cluster() -> Vec<Rule> {
     rules.extend([
         stays(
             "retention.default",
-            "omitting it would shorten the retention, and could be a mistake: write default: 14d for that",
+            "omitting it would shorten the retention, and could be a mistake: if you intend that, set default: 14d",
             |old| format!("({}) > 14 * 86400", seconds(old)),
         ),
         stays(
             "auth",
-            "omitting it would merge the tenants, and could be a mistake: write auth.mode: None for that",
+            "omitting it would merge the tenants, and could be a mistake: if you intend that, set auth.mode: None",
             |_| is_multitenant("oldSelf"),
         ),
         selector_stays("auth.tenancy.namespaceSelector"),
@@ -35,7 +35,8 @@ pub(crate) fn of_cluster() -> Vec<Rule> {
 }
 
 pub(crate) fn of_tenant() -> Vec<Rule> {
-    let inherited = "omitting it could delete more, and could be a mistake: write the cluster's value for that";
+    let inherited =
+        "omitting it could delete more, and could be a mistake: if you intend that, set it to the cluster's value";
     let mut rules = of_both("access.grants", "true");
     rules
         .extend(["retention.default", "retention.thinAfter"].map(|path| stays(path, inherited, |_| "true".to_owned())));
@@ -49,43 +50,43 @@ fn of_both(grants: &str, may_thin: &str) -> Vec<Rule> {
     vec![
         stays(
             "limits.redact",
-            "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them",
+            "omitting the rules would store secrets, and could be a mistake: set redact: [] to remove them",
             has_entries,
         ),
         stays(
             "retention.erase",
-            "omitting the rules would end their erasure, and could be a mistake: write erase: [] to remove them",
+            "omitting the rules would end their erasure, and could be a mistake: set erase: [] to remove them",
             has_entries,
         ),
         stays(
             "retention.keep",
-            "omitting the rules could delete their traces, and could be a mistake: write keep: [] to remove them",
+            "omitting the rules could delete their traces, and could be a mistake: set keep: [] to remove them",
             |old| format!("size({old}) > 0 && {may_thin}"),
         ),
         stays(
             "retention.keepPercent",
-            "omitting it could delete the sampled traces, and could be a mistake: write keepPercent: 0 for that",
+            "omitting it could delete the sampled traces, and could be a mistake: if you intend that, set keepPercent: 0",
             |old| format!("double({old}) > 0.0 && {may_thin}"),
         ),
         // Without a view, Grafana gets a data source for all spans.
         stays(
             grants,
-            "omitting the grants would end their views, and could be a mistake: write grants: [] to remove them",
+            "omitting the grants would end their views, and could be a mistake: set grants: [] to remove them",
             |old| format!("{old}.exists(grant, has(grant.spans) || {} > 0)", size("grant", "hide")),
         ),
         each_grant(
             grants,
-            "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans",
+            "a grant would lose spans or hide, which could be a mistake: set hide: [] to hide nothing, and rename a grant to show all spans",
             "(has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0)",
         ),
         each_grant(
             grants,
-            "a grant would fix fewer attributes of resource, which could be a mistake: rename the grant for that",
+            "a grant would fix fewer attributes of resource, which could be a mistake: if you intend that, rename the grant",
             &format!("{} >= {}", size("grant", "resource"), size("old", "resource")),
         ),
         each_grant(
             grants,
-            "a grant's jwt would lose its subject or a claim, which could be a mistake: rename the grant for that",
+            "a grant's jwt would lose its subject or a claim, which could be a mistake: if you intend that, rename the grant",
             &format!(
                 "!has(grant.jwt) || !has(old.jwt) || {} >= {}",
                 claim_count("grant.jwt"),
@@ -141,7 +142,7 @@ fn readers_stay() -> Rule {
 /// An emptied label leaves `matchLabels: {}`, which selects all namespaces. So only a requirement that every namespace meets
 /// may be dropped.
 fn selector_stays(path: &str) -> Rule {
-    let message = "would lose a requirement and select more namespaces, which could be a mistake: replace it with the expression {key: kubernetes.io/metadata.name, operator: Exists} for that";
+    let message = "would lose a requirement and select more namespaces, which could be a mistake: if you intend that, replace it with the expression {key: kubernetes.io/metadata.name, operator: Exists}";
     compared(path, message, |new, old| {
         format!(
             "{} + {} >= {} + (has({old}.matchExpressions) ? size({old}.matchExpressions.filter(one, \

@@ -41,7 +41,7 @@ const FIELDS: [&str; 25] = [
 ];
 
 /// The end of every message about a null.
-pub const NO_VALUE: &str = "has no value: write one, or remove the key";
+pub const NO_VALUE: &str = "has no value: set one, or remove the key";
 /// The annotation in which a client-side apply keeps its manifest.
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 

@@ -25,7 +25,7 @@ pub struct Size(pub String);
 
 /// Text that is not a quantity. It can only come from an object that was not validated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a quantity: write a number and a unit, as in 14d, 1h30m or 1.5Ti")]
+#[error("{0:?} is not a quantity: use a number and a unit, as in 14d, 1h30m or 1.5Ti")]
 pub struct QuantityError(pub String);
 
 /// Six digits at most: 999,999 weeks still fit in 64 bits of nanoseconds' seconds, and in CEL's integers.

@@ -5,8 +5,10 @@ use serde_json::Value;
 /// The page's path from the root of the repository.
 pub const PATH: &str = "docs/reference/resources.md";
 
-const INTRODUCTION: &str = "# Resources\n\nEvery field of `tracing.vivace.dev/v1alpha1`, generated from the schemas; \
-    `kubectl explain` shows the same texts. [Configuring](../kubernetes/configure.md) lists the fields by task, and \
+const INTRODUCTION: &str = "# Resources\n\nThis page describes every field of a TracingCluster and a TracingTenant \
+    (`tracing.vivace.dev/v1alpha1`). It is generated from the schemas, so `kubectl explain trc.spec.retention` shows the \
+    same texts. *Change* says what happens when you edit a field: a *live* change restarts no node. \
+    [Configuring](../kubernetes/configure.md) lists the fields by task, and \
     [Conditions](../kubernetes/conditions.md) explains `status.conditions`. \
     [Stability](support.md#the-resources) says which fields you may rely on.\n";
 

@@ -132,8 +132,8 @@ section! {
         /// How long. Default: the cluster's retention.default; at most its retention.maximum. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         default: Option<Period> = None,
-        /// Size budget of this tenant: beyond it its oldest blocks are deleted, but never those of the last hour.
-        /// Default: none. Change: live.
+        /// Size budget of this tenant: above this size its oldest blocks are deleted, but never the blocks of the last
+        /// hour. Default: none. Change: live.
         max_bytes: Option<Size> = None,
         /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: the cluster's. Change: live.
@@ -231,11 +231,13 @@ pub struct TenantGrant {
 section! {
     /// The tenant's data source.
     pub struct TenantGrafana {
-        /// Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not
-        /// depend on it. Default: true, unless a grant has a view of the tenant. Change: live.
+        /// Whether the data source of the whole tenant is created, if the cluster has one per tenant. The data sources
+        /// of its views do not depend on this field. Default: true, unless a grant has a view of the tenant. Change:
+        /// live.
         #[serde(skip_serializing_if = "Option::is_none")]
         enabled: Option<bool> = None,
-        /// Its name in Grafana, after that of the cluster's data source. Default: the display name. Change: live.
+        /// Its name in Grafana. The name of the cluster's data source is put in front of it. Default: the display name.
+        /// Change: live.
         #[schemars(length(min = 1, max = 190))]
         name: Option<String> = None,
         /// Data sources that this tenant's spans link to. Default: the cluster's, field by field. Change: live.

@@ -92,7 +92,7 @@ spec:
                               nullable: true
                               type: object
                               x-kubernetes-validations:
-                              - message: "an entry has no value: write one, or remove the key"
+                              - message: "an entry has no value: set one, or remove the key"
                                 rule: self.all(key, type(self[key]) == string)
                             issuer:
                               description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
@@ -110,7 +110,7 @@ spec:
                           - issuer
                           type: object
                           x-kubernetes-validations:
-                          - message: "claims or subject has no value: write one, or remove the key"
+                          - message: "claims or subject has no value: set one, or remove the key"
                             rule: >-
                               size(dyn(self)) == size([has(self.claims), has(self.issuer),
                               has(self.subject)].filter(isSet, isSet))
@@ -140,7 +140,7 @@ spec:
                           nullable: true
                           type: object
                           x-kubernetes-validations:
-                          - message: "an entry has no value: write one, or remove the key"
+                          - message: "an entry has no value: set one, or remove the key"
                             rule: self.all(key, type(self[key]) == string)
                         roles:
                           description: "Its permissions: Read, Write or both. Required. Change: live."
@@ -166,7 +166,7 @@ spec:
                       - roles
                       type: object
                       x-kubernetes-validations:
-                      - message: "hide or resource or spans has no value: write one, or remove the key"
+                      - message: "hide or resource or spans has no value: set one, or remove the key"
                         rule: >-
                           size(dyn(self)) == size([has(self.hide), has(self.jwt), has(self.name),
                           has(self.remoteClusters), has(self.resource), has(self.roles),
@@ -192,7 +192,7 @@ spec:
                           nullable: true
                           type: object
                           x-kubernetes-validations:
-                          - message: "an entry has no value: write one, or remove the key"
+                          - message: "an entry has no value: set one, or remove the key"
                             rule: self.all(key, type(self[key]) == string)
                         issuer:
                           description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
@@ -210,7 +210,7 @@ spec:
                       - issuer
                       type: object
                       x-kubernetes-validations:
-                      - message: "claims or subject has no value: write one, or remove the key"
+                      - message: "claims or subject has no value: set one, or remove the key"
                         rule: >-
                           size(dyn(self)) == size([has(self.claims), has(self.issuer),
                           has(self.subject)].filter(isSet, isSet))
@@ -284,10 +284,10 @@ spec:
                         type: string
                     type: object
                   enabled:
-                    description: "Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not depend on it. Default: true, unless a grant has a view of the tenant. Change: live."
+                    description: "Whether the data source of the whole tenant is created, if the cluster has one per tenant. The data sources of its views do not depend on this field. Default: true, unless a grant has a view of the tenant. Change: live."
                     type: boolean
                   name:
-                    description: "Its name in Grafana, after that of the cluster's data source. Default: the display name. Change: live."
+                    description: "Its name in Grafana. The name of the cluster's data source is put in front of it. Default: the display name. Change: live."
                     maxLength: 190
                     minLength: 1
                     type: string
@@ -577,7 +577,7 @@ spec:
                   redactDisabled:
                     description: "The default rules of redaction that are switched off. Replaces the cluster's list. Default: the cluster's. Change: live."
                     items:
-                      description: A built-in rule that applies without being written.
+                      description: A built-in rule that applies by default.
                       enum:
                       - header-credentials
                       - url-credentials
@@ -590,7 +590,7 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
                 x-kubernetes-validations:
-                - message: "redact has no value: write one, or remove the key"
+                - message: "redact has no value: set one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces),
@@ -636,7 +636,7 @@ spec:
                     nullable: true
                     type: number
                   maxBytes:
-                    description: "Size budget of this tenant: beyond it its oldest blocks are deleted, but never those of the last hour. Default: none. Change: live."
+                    description: "Size budget of this tenant: above this size its oldest blocks are deleted, but never the blocks of the last hour. Default: none. Change: live."
                     maxLength: 18
                     pattern: >-
                       ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
@@ -659,7 +659,7 @@ spec:
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
-                - message: "default or erase or keep or keepPercent or thinAfter has no value: write one, or remove the key"
+                - message: "default or erase or keep or keepPercent or thinAfter has no value: set one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.default), has(self.erase), has(self.keep),
                     has(self.keepPercent), has(self.maxBytes), has(self.thinAfter)].filter(isSet,
@@ -884,54 +884,54 @@ spec:
               reason: FieldValueForbidden
               rule: "(has(self.tenantId) ? self.tenantId : '') == (has(oldSelf.tenantId) ? oldSelf.tenantId : '')"
             - fieldPath: .limits.redact
-              message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
+              message: "omitting the rules would store secrets, and could be a mistake: set redact: [] to remove them"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.limits) && has(self.limits.redact)) || !(has(oldSelf.limits) &&
                 has(oldSelf.limits.redact) && size(oldSelf.limits.redact) > 0)
             - fieldPath: .retention.erase
-              message: "omitting the rules would end their erasure, and could be a mistake: write erase: [] to remove them"
+              message: "omitting the rules would end their erasure, and could be a mistake: set erase: [] to remove them"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.retention) && has(self.retention.erase)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.erase) && size(oldSelf.retention.erase) > 0)
             - fieldPath: .retention.keep
-              message: "omitting the rules could delete their traces, and could be a mistake: write keep: [] to remove them"
+              message: "omitting the rules could delete their traces, and could be a mistake: set keep: [] to remove them"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.retention) && has(self.retention.keep)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.keep) && size(oldSelf.retention.keep) > 0 && true)
             - fieldPath: .retention.keepPercent
-              message: "omitting it could delete the sampled traces, and could be a mistake: write keepPercent: 0 for that"
+              message: "omitting it could delete the sampled traces, and could be a mistake: if you intend that, set keepPercent: 0"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.retention) && has(self.retention.keepPercent)) ||
                 !(has(oldSelf.retention) && has(oldSelf.retention.keepPercent) &&
                 double(oldSelf.retention.keepPercent) > 0.0 && true)
             - fieldPath: .access.grants
-              message: "omitting the grants would end their views, and could be a mistake: write grants: [] to remove them"
+              message: "omitting the grants would end their views, and could be a mistake: set grants: [] to remove them"
               reason: FieldValueForbidden
               rule: "(has(self.access) && has(self.access.grants)) || !(has(oldSelf.access) && has(oldSelf.access.grants) && oldSelf.access.grants.exists(grant, has(grant.spans) || (has(grant.hide) ? size(grant.hide) : 0) > 0))"
             - fieldPath: .access.grants
-              message: "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans"
+              message: "a grant would lose spans or hide, which could be a mistake: set hide: [] to hide nothing, and rename a grant to show all spans"
               reason: FieldValueForbidden
               rule: "!(has(self.access) && has(self.access.grants) && has(oldSelf.access) && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old, self.access.grants.all(grant, grant.name != old.name || ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0)))))"
             - fieldPath: .access.grants
-              message: "a grant would fix fewer attributes of resource, which could be a mistake: rename the grant for that"
+              message: "a grant would fix fewer attributes of resource, which could be a mistake: if you intend that, rename the grant"
               reason: FieldValueForbidden
               rule: "!(has(self.access) && has(self.access.grants) && has(oldSelf.access) && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old, self.access.grants.all(grant, grant.name != old.name || ((has(grant.resource) ? size(grant.resource) : 0) >= (has(old.resource) ? size(old.resource) : 0)))))"
             - fieldPath: .access.grants
-              message: "a grant's jwt would lose its subject or a claim, which could be a mistake: rename the grant for that"
+              message: "a grant's jwt would lose its subject or a claim, which could be a mistake: if you intend that, rename the grant"
               reason: FieldValueForbidden
               rule: "!(has(self.access) && has(self.access.grants) && has(oldSelf.access) && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old, self.access.grants.all(grant, grant.name != old.name || (!has(grant.jwt) || !has(old.jwt) || (has(grant.jwt.subject) ? 1 : 0) + (has(grant.jwt.claims) ? size(grant.jwt.claims) : 0) >= (has(old.jwt.subject) ? 1 : 0) + (has(old.jwt.claims) ? size(old.jwt.claims) : 0)))))"
             - fieldPath: .retention.default
-              message: "omitting it could delete more, and could be a mistake: write the cluster's value for that"
+              message: "omitting it could delete more, and could be a mistake: if you intend that, set it to the cluster's value"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.retention) && has(self.retention.default)) ||
                 !(has(oldSelf.retention) && has(oldSelf.retention.default) && true)
             - fieldPath: .retention.thinAfter
-              message: "omitting it could delete more, and could be a mistake: write the cluster's value for that"
+              message: "omitting it could delete more, and could be a mistake: if you intend that, set it to the cluster's value"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.retention) && has(self.retention.thinAfter)) ||
@@ -940,7 +940,7 @@ spec:
               message: "a reader would lose its subject or a claim, which could be a mistake: add the new reader first, and remove the old one in a later change"
               reason: FieldValueForbidden
               rule: "!(has(self.access) && has(self.access.readers) && has(oldSelf.access) && has(oldSelf.access.readers)) || (oldSelf.access.readers.all(old, old in self.access.readers || self.access.readers.all(reader, reader in oldSelf.access.readers || reader.issuer != old.issuer || (has(reader.subject) ? 1 : 0) + (has(reader.claims) ? size(reader.claims) : 0) >= (has(old.subject) ? 1 : 0) + (has(old.claims) ? size(old.claims) : 0))))"
-            - message: "limits or retention has no value: write one, or remove the key"
+            - message: "limits or retention has no value: set one, or remove the key"
               rule: >-
                 size(dyn(self)) == size([has(self.access), has(self.clusterRef),
                 has(self.deletionPolicy), has(self.displayName), has(self.grafana), has(self.incidents),

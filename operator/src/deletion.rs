@@ -490,7 +490,8 @@ async fn purge_bucket(
         .creation_timestamp()
         .map(|created| Timestamp::now().duration_since(created.0));
     if !has_started && age > Some(PURGE_START_MAX) {
-        let message = format!("Job {name} has no running pod: its events and those of its pods say why; {alternative}");
+        let message =
+            format!("Job {name} has no running pod: the events of the Job and its pods say why; {alternative}");
         return Ok(Blocker::Stuck(message));
     }
     if !ended("Complete") {

@@ -158,8 +158,8 @@ impl Session {
                 "{url} has the data sources and forbids their health check: let the token query data sources"
             )),
             status => Delivery::Failed(format!(
-                "{url} has the data sources, but its health check of {address} gives {status}: {}; if the nodes run, write an address \
-                 that Grafana reaches in spec.grafana.datasource.url",
+                "{url} has the data sources, but its health check of {address} gives {status}: {}; if the nodes run, set an address \
+                 that Grafana can reach in spec.grafana.datasource.url",
                 response.message()
             )),
         })
@@ -221,7 +221,7 @@ impl Session {
 
     fn not_grafana(&self, status: StatusCode) -> Problem {
         Problem::Unreachable(format!(
-            "{} answers {status}, but not as Grafana's API does: write the address that needs no redirect and no sign-in page in \
+            "{} answers {status}, but not as Grafana's API does: set the address that needs no redirect and no sign-in page in \
              spec.grafana.api",
             self.url
         ))

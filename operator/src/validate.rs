@@ -176,7 +176,7 @@ fn check_retained_volumes(resource: &TracingCluster, lookups: &Lookups, problems
         .filter(|former| **former != location(Locator::of(resource)))
     {
         let message = format!(
-            "the retained volumes have their blocks in {former}: write that storage again. If you have copied the blocks \
+            "the retained volumes have their blocks in {former}: restore the former spec.storage. If you have copied the blocks \
              yourself: kubectl annotate pvc -l {}={} {}-",
             names::CLUSTER,
             resource.name_any(),
@@ -193,8 +193,8 @@ fn check_retained_volumes(resource: &TracingCluster, lookups: &Lookups, problems
         && let Some((_, claims)) = others.next()
     {
         let message = format!(
-            "the retained claim {} has the blocks, which cannot follow a node into another zone: write the former zones \
-             again, or delete that claim",
+            "the retained claim {} has the blocks, which cannot follow a node into another zone: restore the former \
+             zones, or delete that claim",
             claims.join(", ")
         );
         problems.push(Problem::new("spec.topology.zones", message));
@@ -227,11 +227,11 @@ fn node_counts(resource: &TracingCluster, problems: &mut Vec<Problem>) -> NodeCo
     let counts = NodeCounts::of(resource);
     let (replicas, copies, voters) = (counts.replicas, counts.replication_factor, counts.voters);
     if replicas < copies {
-        let message = format!("{replicas} nodes cannot hold {copies} copies: write at least {copies}");
+        let message = format!("{replicas} nodes cannot hold {copies} copies: set at least {copies}");
         problems.push(Problem::new("spec.replicas", message));
     }
     if replicas < voters {
-        let message = format!("{replicas} nodes cannot hold {voters} voters: write at most {replicas}");
+        let message = format!("{replicas} nodes cannot hold {voters} voters: set at most {replicas}");
         problems.push(Problem::new("spec.raft.voters", message));
     }
     counts
@@ -280,7 +280,7 @@ fn compute(section: &str, written: &Resources, size: ClusterSize, problems: &mut
     let mut number = |field: &str, quantity: Option<&Quantity>, parse: fn(&Quantity) -> Option<u64>| {
         let Some(quantity) = quantity else { return 0 };
         parse(quantity).unwrap_or_else(|| {
-            let message = format!("{:?} is not a quantity: write 500m, 2 or 4Gi", quantity.0);
+            let message = format!("{:?} is not a quantity: use a value such as 500m, 2 or 4Gi", quantity.0);
             problems.push(problem(field, &message));
             0
         })
@@ -316,7 +316,7 @@ fn version(
     let version = spec.version.clone().unwrap_or_else(|| environment.version.clone());
     if !is_supported(&version) && lookups.old_nodes.is_none() {
         let message = format!(
-            "this operator runs no nodes of version {version}: write at least {OLDEST}, or remove the field to get {}",
+            "this operator runs no nodes of version {version}: set at least {OLDEST}, or remove the field to get {}",
             environment.version
         );
         problems.push(Problem::new(VERSION, message));
@@ -334,7 +334,7 @@ fn prefix(name: &str, namespace: &str, spec: &TracingClusterSpec, problems: &mut
     });
     if storage.restore_from.as_ref() == Some(&prefix) {
         let message = format!(
-            "{prefix} is this cluster's own prefix: name another cluster's, or write another spec.storage.prefix"
+            "{prefix} is this cluster's own prefix: name another cluster's, or set another spec.storage.prefix"
         );
         problems.push(Problem::new("spec.storage.restoreFrom", message));
     }

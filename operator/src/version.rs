@@ -19,7 +19,7 @@ pub fn refused(running: &str, wanted: &str, finalized: Option<&str>) -> Option<S
     let (from, to) = (parse(running)?, parse(wanted)?);
     if let Some(last) = finalized.and_then(parse).filter(|last| (to.0, to.1) < (last.0, last.1)) {
         return Some(format!(
-            "version {wanted} cannot read what {}.{} has written since its formats were switched on; write at least {0}.{1} in \
+            "version {wanted} cannot read what {}.{} has written since its formats were switched on; set at least {0}.{1} in \
              spec.version",
             last.0, last.1
         ));
@@ -27,7 +27,7 @@ pub fn refused(running: &str, wanted: &str, finalized: Option<&str>) -> Option<S
     let is_next = to.0 == from.0 && to.1 <= from.1 + 1 || to.0 == from.0 + 1 && to.1 == 0;
     if to > from && !is_next {
         return Some(format!(
-            "from {running} to {wanted} skips a minor version; write {}.{} in spec.version first",
+            "from {running} to {wanted} skips a minor version; set {}.{} in spec.version first",
             from.0,
             from.1 + 1
         ));

@@ -245,8 +245,8 @@ impl Restriction {
     ),
 ])))]
 pub struct Access {
-    /// The treatment of requests without a valid token. Write it with auth.mode Header or outside exposure. Default:
-    /// ProtectReads. Change: live.
+    /// What happens to requests without a valid token. You must set it if auth.mode is Header, or if the cluster is
+    /// exposed outside Kubernetes. Default: ProtectReads. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "AccessMode")]
     pub mode: Option<AccessMode>,

@@ -27,7 +27,7 @@ pub struct Backup {
     /// Change: live.
     #[serde(default)]
     pub max_age: Option<Period>,
-    /// The runs together read both copies of every object once in this time, and replace a damaged one. Default: 7d. Change:
+    /// How often every object is verified in both buckets. Backup runs replace a damaged copy. Default: 7d. Change:
     /// rolling restart.
     #[serde(default)]
     pub verify_period: Option<Period>,
@@ -36,7 +36,7 @@ pub struct Backup {
     #[serde(default)]
     #[schemars(length(max = 32), regex(pattern = "^[0-9a-f]{32}$"))]
     pub take_over: Option<String>,
-    /// Makes no snapshots, as for a cluster that only restores one. Change: rolling restart.
+    /// Whether snapshots are suspended, for example in a cluster that only restores one. Change: rolling restart.
     #[serde(default)]
     pub suspended: bool,
     /// The snapshot with which this cluster begins: latest, or a name such as snapshot-12. Used only while its own prefix has no
@@ -73,7 +73,8 @@ pub struct BackupStorage {
     /// Keys for this bucket. Default: the keys or the identity of spec.storage, which must then have the same type.
     #[serde(default)]
     pub credentials: Option<BackupCredentials>,
-    /// A role of AWS that the nodes assume for this bucket, with those keys or that identity; with type S3 and only then.
+    /// An AWS role that the nodes assume for this bucket, using the backup's credentials or their own identity; with
+    /// type S3 and only then.
     #[serde(default)]
     pub role: Option<BackupRole>,
 }
@@ -109,7 +110,7 @@ fn storage_rules() -> Vec<Rule> {
     let in_bucket = rule(
         INVALID,
         ".type",
-        "a backup needs a bucket: write S3, GCS or Azure",
+        "a backup needs a bucket: use S3, GCS or Azure",
         "self.type != 'Filesystem'",
     );
     option_rules().into_iter().chain([in_bucket]).collect()

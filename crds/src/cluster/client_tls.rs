@@ -75,8 +75,8 @@ section! {
         ),
     ])))]
     pub struct ClientTls {
-        /// Source of the certificate that nodes present to clients. Lifetimes are those of tls. Change: rolling
-        /// restart.
+        /// Source of the certificate that nodes present to clients. The lifetimes in spec.tls apply to it too. Change:
+        /// rolling restart.
         mode: ClientTlsMode = ClientTlsMode::SelfSigned,
         /// cert-manager's issuer. Change: live.
         issuer_ref: Option<IssuerReference> = None,

@@ -84,8 +84,8 @@ section! {
     pub struct Exposure {
         /// The Service that clients use, named after the cluster.
         service: ClientService = ClientService::default(),
-        /// Whether the ingest Service leads a sender to a node of its own zone, while one is ready there. Write Never if most
-        /// senders are in one zone. Change: live, for new connections.
+        /// Whether the ingest Service routes a sender to a node in its own zone, while one is ready there. Set Never if
+        /// most senders are in one zone. Change: live, for new connections.
         prefer_same_zone: ZonePreference = ZonePreference::Auto,
         /// An Ingress to queries and OTLP/HTTP.
         ingress: IngressExposure = IngressExposure::default(),
@@ -167,10 +167,10 @@ section! {
         /// Ingress class. Default: the cluster's default class. Change: live.
         #[schemars(length(min = 1, max = 253))]
         class_name: Option<String> = None,
-        /// Host name; the paths are those of the node's own ports. Default: none. Change: live.
+        /// Host name. The paths are the same as on the node's own ports. Default: none. Change: live.
         #[schemars(length(min = 1, max = 253))]
         host: Option<String> = None,
-        /// Annotations. Default: those that raise nginx's body size limit to that of the nodes. Change: live.
+        /// Annotations. Default: annotations that raise nginx's body size limit to the nodes' limit. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         annotations: BTreeMap<String, String> = BTreeMap::new(),
         /// Secret with the certificate of the host. Default: none, plain HTTP. Change: live.
@@ -195,7 +195,7 @@ section! {
         /// Gateways to attach to. Default: none. Change: live.
         #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "atomic"))]
         parent_refs: Vec<ParentReference> = Vec::new(),
-        /// Host names. Default: those of the Gateway's listener. Change: live.
+        /// Host names. Default: the host names of the Gateway's listener. Change: live.
         #[schemars(length(max = 16), inner(length(min = 1, max = 253)), extend("x-kubernetes-list-type" = "set"))]
         hostnames: Vec<String> = Vec::new(),
     }
@@ -262,12 +262,13 @@ section! {
         /// Peers that may query and read metrics. Default: all. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         query_from: Vec<NetworkPolicyPeer> = Vec::new(),
-        /// Ingress rules in addition to those for senders, readers, other nodes and the operator. Default: none. Change: live.
+        /// Ingress rules in addition to the built-in rules for senders, readers, other nodes and the operator. Default:
+        /// none. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         extra_ingress: Vec<NetworkPolicyIngressRule> = Vec::new(),
-        /// Egress rules in addition to those for other nodes, DNS and the object store. For a store behind an
-        /// in-cluster Service, the ports of its pods are allowed. Default: none. Change: live.
+        /// Egress rules in addition to the built-in rules for other nodes, DNS and the object store. For a store behind
+        /// an in-cluster Service, the ports of its pods are allowed. Default: none. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         extra_egress: Vec<NetworkPolicyEgressRule> = Vec::new(),
     }

@@ -43,8 +43,8 @@ section! {
 section! {
     /// The data source.
     pub struct Datasource {
-        /// Whether the cluster's own data source is created, which shows all its spans. Those of tenants and views do not depend
-        /// on it. Default: true, unless a grant has a view of these spans. Change: live.
+        /// Whether the cluster's own data source is created, which shows all its spans. The data sources of tenants and
+        /// views do not depend on this field. Default: true, unless a grant has a view of these spans. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         enabled: Option<bool> = None,
         /// Its name in Grafana. Default: namespace/name of the cluster. Change: live.
@@ -91,7 +91,7 @@ section! {
 section! {
     /// GrafanaDatasource and GrafanaDashboard of grafana-operator.
     pub struct GrafanaOperator {
-        /// When these objects are created; Auto: if the kind is served. Change: live.
+        /// When these objects are created; Auto: if their CRD is installed. Change: live.
         enabled: When = When::Auto,
         /// Selects the Grafana instances that import them. Default: the label dashboards: grafana. Change: live, by recreating the object.
         instance_selector: Option<LabelSelector> = None,
@@ -124,8 +124,8 @@ section! {
         /// Value of the label. Change: live.
         #[schemars(length(max = 63))]
         label_value: String = "1".to_owned(),
-        /// Namespace to write to. The data sources bring their read tokens there. Default: the one that Grafana's sidecar
-        /// watches, if that Grafana may have the tokens. Change: live.
+        /// Namespace in which the data sources are created, together with their read tokens. Default: the one that
+        /// Grafana's sidecar watches, if that Grafana may have the tokens. Change: live.
         #[schemars(length(min = 1, max = 63))]
         namespace: Option<String> = None,
     }

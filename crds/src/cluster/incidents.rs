@@ -23,7 +23,8 @@ pub struct Incidents {
     #[serde(default)]
     #[schemars(length(max = 512), regex(pattern = "^https?://[^ ?#|>]+$"))]
     pub external_url: Option<String>,
-    /// Each receiver that matches an incident is told when it opens and when it ends. Default: none. Change: rolling restart.
+    /// Each receiver that matches an incident is notified when it opens and when it ends. Default: none. Change:
+    /// rolling restart.
     #[serde(default)]
     #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub receivers: Vec<NotificationReceiver>,
@@ -85,7 +86,8 @@ pub struct NotificationReceiver {
     #[serde(default)]
     #[schemars(length(max = 100), inner(length(max = 253)))]
     pub namespaces: Vec<String>,
-    /// Only incidents that lie in these services or affect them; * stands for any text. Default: any. Change: rolling restart.
+    /// Only incidents that begin in these services or affect them; * stands for any text. Default: any. Change: rolling
+    /// restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), inner(length(max = 253)))]
     pub services: Vec<String>,

@@ -25,7 +25,7 @@ section! {
     pub struct Observability {
         /// Prometheus operator's ServiceMonitor.
         service_monitor: Monitor = Monitor::default(),
-        /// Prometheus operator's PodMonitor, for set-ups that select those. Default: none.
+        /// Prometheus operator's PodMonitor, for a Prometheus that selects PodMonitors. Default: none.
         pod_monitor: PodMonitor = PodMonitor::default(),
         /// Alerts.
         prometheus_rule: Alerts = Alerts::default(),
@@ -60,9 +60,9 @@ pub enum LogFormat {
 section! {
     /// Prometheus operator's ServiceMonitor.
     pub struct Monitor {
-        /// When the object is created; Auto: if the kind is served. Change: live.
+        /// When the object is created; Auto: if its CRD is installed. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live.
+        /// Labels by which Prometheus selects it. Default: the labels that a Prometheus resource selects. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Time between two scrapes. Change: live.
@@ -73,9 +73,10 @@ section! {
 section! {
     /// Prometheus operator's PodMonitor.
     pub struct PodMonitor {
-        /// When the object is created; Auto: if PodMonitor is served and ServiceMonitor is not. Change: live.
+        /// When the object is created; Auto: if the CRD of PodMonitor is installed and the CRD of ServiceMonitor is
+        /// not. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live.
+        /// Labels by which Prometheus selects it. Default: the labels that a Prometheus resource selects. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
     }
@@ -84,9 +85,9 @@ section! {
 section! {
     /// Prometheus operator's PrometheusRule with Vivace's alerts.
     pub struct Alerts {
-        /// When the object is created; Auto: if the kind is served. Change: live.
+        /// When the object is created; Auto: if its CRD is installed. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live.
+        /// Labels by which Prometheus selects it. Default: the labels that a Prometheus resource selects. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Alerts that are left out, by name. Default: none. Change: live.

@@ -154,8 +154,9 @@ section! {
         /// Whether the volume of a node removed by a scale-down is deleted, an hour after it handed over its data. When the
         /// resource is deleted, deletionPolicy decides. Change: live.
         when_scaled: VolumePolicy = VolumePolicy::Delete,
-        /// How long a node may be without its volume, or wait for one on a drained machine, before the operator replaces it;
-        /// 0s never. It does so only while everything the node held has another copy. Change: live.
+        /// How long a node may be without its volume, or wait for one on a drained machine, before the operator
+        /// replaces it. 0s turns replacement off. A node is replaced only if all its data has another copy. Change:
+        /// live.
         auto_replace_after: Period = Period::new("30m"),
     }
 }

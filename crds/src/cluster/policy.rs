@@ -48,14 +48,14 @@ section! {
         /// Longest retention of a TracingTenant; a longer one is clamped, which the tenant's status reports.
         /// Default: no bound. Change: live.
         maximum: Option<Period> = None,
-        /// Size budget of all tenants together: beyond it the oldest blocks are deleted, but never those of the last hour.
-        /// Default: none. Change: live.
+        /// Size budget of all tenants together: above this size the oldest blocks are deleted, but never the blocks of
+        /// the last hour. Default: none. Change: live.
         max_bytes: Option<Size> = None,
         /// Size budget of each tenant. A TracingTenant may set a lower retention.maxBytes; a higher one is clamped.
         /// Default: none. Change: live.
         max_bytes_per_tenant: Option<Size> = None,
-        /// Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Change: rolling
-        /// restart.
+        /// How long a replaced or expired block stays in the bucket. It must be longer than the longest query. Change:
+        /// rolling restart.
         delete_grace: Period = Period::new("1h"),
         /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: all traces stay. Change: live.
@@ -108,7 +108,8 @@ section! {
         ingest_burst_bytes: Option<Size> = None,
         /// Bytes of one trace before further spans of it are refused. Change: live.
         max_trace_bytes: Size = Size::new("10Mi"),
-        /// Traces of a tenant that may be live at once in one shard. Default: the node's, 100000. Change: live.
+        /// Maximum number of a tenant's traces that one shard holds in memory before they are flushed. Default: the
+        /// node's, 100000. Change: live.
         #[schemars(range(min = 1, max = 100000000))]
         max_live_traces: Option<i32> = None,
         /// Longest range of a search. Default: the node's, any. Change: live.

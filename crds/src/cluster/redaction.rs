@@ -21,7 +21,7 @@ pub enum NamedRule {
     CardNumbers,
 }
 
-/// A built-in rule that applies without being written.
+/// A built-in rule that applies by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DefaultRule {

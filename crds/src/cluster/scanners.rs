@@ -40,8 +40,8 @@ section! {
         /// Number of scanners that run without load; only with mode Operator. Change: live.
         #[schemars(range(min = 0, max = 500))]
         min_replicas: i32 = 0,
-        /// Maximum number of scanners. The default scan budget of a query counts on this many, so with mode External write
-        /// the autoscaler's maximum. Change: live.
+        /// Maximum number of scanners. A query's default scan budget assumes this many scanners, so with mode External,
+        /// set it to the autoscaler's maximum. Change: live.
         #[schemars(range(min = 1, max = 500))]
         max_replicas: i32 = 4,
         /// How scanners are removed; only with mode Operator.
@@ -52,11 +52,11 @@ section! {
         /// restart.
         #[schemars(extend("maxProperties" = 32))]
         node_selector: BTreeMap<String, String> = BTreeMap::new(),
-        /// Taints that scanners tolerate, such as those of spot machines; spec.tolerations does not apply. Default: none.
+        /// Taints that scanners tolerate, for example on spot machines; spec.tolerations does not apply. Default: none.
         /// Change: scanners restart.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         tolerations: Vec<Toleration> = Vec::new(),
-        /// PriorityClass of the scanners. Default: that of Kubernetes. Change: scanners restart.
+        /// PriorityClass of the scanners. Default: the default PriorityClass of Kubernetes. Change: scanners restart.
         #[schemars(length(min = 1, max = 253))]
         priority_class_name: Option<String> = None,
         /// Overlay for the scanners' pod template, whose container is called scanner; spec.podTemplate does not apply.
@@ -93,7 +93,7 @@ section! {
         /// Its name. Default: NAME-scanners. Change: scanners restart.
         #[schemars(length(min = 1, max = 253))]
         name: Option<String> = None,
-        /// Annotations in addition to those for the mode of the credentials. Default: none. Change: live.
+        /// Annotations in addition to the ones that the credentials' mode requires. Default: none. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         annotations: BTreeMap<String, String> = BTreeMap::new(),
     }

@@ -176,7 +176,7 @@ section! {
     pub struct Tenancy {
         /// Whether a tenant needs a TracingTenant. Change: rolling restart.
         mode: TenancyMode = TenancyMode::Open,
-        /// Most tenants that are created implicitly by sending spans. Change: rolling restart.
+        /// Maximum number of tenants that are created implicitly by sending spans. Change: rolling restart.
         #[schemars(range(min = 0, max = 10000))]
         max_tenants: i32 = 1000,
         /// Namespaces beside the cluster's own that may hold TracingTenants for it. Default: none. Change: live.
@@ -197,7 +197,7 @@ section! {
         /// Its name. Default: the cluster's name. Change: rolling restart.
         #[schemars(length(min = 1, max = 253))]
         name: Option<String> = None,
-        /// Annotations in addition to those for credentials.mode. Default: none. Change: live.
+        /// Annotations in addition to the ones that credentials.mode requires. Default: none. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         annotations: BTreeMap<String, String> = BTreeMap::new(),
     }

@@ -59,12 +59,13 @@ section! {
         /// Receivers of Prometheus remote write. Default: none. Change: live.
         #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
         remote_write: Vec<RemoteWrite> = Vec::new(),
-        /// Label that names the tenant in the series of remoteWrite. Empty: there is none, and only X-Scope-OrgID tells tenants
-        /// apart. Default: tenant with auth.mode Header. Change: live.
+        /// Label that names the tenant in the series of remoteWrite. If it is empty, there is no label, and only
+        /// X-Scope-OrgID identifies the tenant. Default: tenant with auth.mode Header. Change: live.
         #[schemars(length(max = 63), regex(pattern = "^([a-zA-Z][a-zA-Z0-9_]*)?$"))]
         tenant_label: Option<String> = None,
-        /// Whether Prometheus operator's PodMonitor lets Prometheus scrape them; Auto: if the kind is served, the metrics are generated and
-        /// remoteWrite is empty. Several tenants need auth.access for it; their series have the label tenant. Change: live.
+        /// Whether Prometheus operator's PodMonitor lets Prometheus scrape them; Auto: if its CRD is installed, the
+        /// metrics are generated and remoteWrite is empty. Several tenants need auth.access for it; their series have
+        /// the label tenant. Change: live.
         scrape: When = When::Auto,
         /// Hosts that a TracingTenant may name in its own remoteWrite, with * for any characters: *.metrics.example. The
         /// DNS records of these hosts decide which addresses the nodes call. Default: none. Change: live.

@@ -301,7 +301,7 @@ part! {
     pub struct MemberStatus {
         /// Its pod.
         pod: String,
-        /// Its zone: that of topology.zones, or else that of its machine.
+        /// The node's zone: the one it has in topology.zones, or else its machine's zone.
         zone: Option<String>,
         /// Its id in the ring; a new disk is a new id.
         #[serde(rename = "raftID")]
@@ -492,7 +492,7 @@ part! {
     pub struct StorageStatus {
         /// When a node last checked the bucket; at most an hour behind.
         last_probe: Option<Time>,
-        /// Bytes under the prefix: those of usage, and those that wait for their deletion.
+        /// Bytes under the prefix: usage.storedBytes, plus the objects that wait for deletion.
         used_bytes: Option<i64>,
         /// The folder of the first node's volume that has the blocks, or had them until copiedAt.
         folder: Option<String>,

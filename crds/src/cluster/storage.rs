@@ -143,7 +143,8 @@ pub enum CredentialsMode {
     WorkloadIdentity,
     /// EKS Pod Identity: an association made outside; nothing is injected here.
     PodIdentity,
-    /// The machine's own identity, from its metadata service. Default machines of EKS hide it from pods, and those of GKE may only read.
+    /// The machine's own identity, from its metadata service. Default machines of EKS hide it from pods, and default
+    /// machines of GKE may only read.
     NodeIdentity,
 }
 

@@ -117,7 +117,7 @@ fn missing_token(cluster: &Cluster, target: &Target) -> Option<String> {
         Way::Sidecar | Way::Api(_) => format!("sidecar.namespace: {namespace}"),
     };
     Some(format!(
-        "the Grafana in namespace {namespace} gets no token, and loses its data sources when reading needs one: write \
+        "the Grafana in namespace {namespace} gets no token, and loses its data sources when reading needs one: set \
          spec.grafana.{line}{}",
         trust::in_chart(cluster, namespace)
     ))
@@ -138,7 +138,7 @@ fn report(plan: &Plan<'_>, outcome: &Outcome, name: &str) -> Delivery {
                 Delivery::Confirmed("grafana-operator has applied the data sources".to_owned())
             }
             ("DatasourceSynchronized", false) if has_sidecar && text.contains("403") => Delivery::Failed(format!(
-                "GrafanaDatasource {name}: {text}; if the sidecar serves the same Grafana, write spec.grafana.sidecar.enabled: Never"
+                "GrafanaDatasource {name}: {text}; if the sidecar serves the same Grafana, set spec.grafana.sidecar.enabled: Never"
             )),
             ("DatasourceSynchronized", false) | ("InvalidSpec", true) => {
                 Delivery::Failed(format!("GrafanaDatasource {name}: {text}"))
@@ -165,7 +165,7 @@ fn no_instance(plan: &Plan<'_>, resource: &DynamicObject) -> String {
     let is_local = |instance: &Instance| instance.metadata.namespace.as_ref() == Some(&plan.cluster.namespace);
     let instances = plan.observed.external_state.grafanas.instances.iter();
     let Some(grafana) = instances.min_by_key(|instance| (!scope.selects(instance), !is_local(instance))) else {
-        return format!("{START}: write the labels of yours in spec.grafana.operator.instanceSelector");
+        return format!("{START}: set the labels of your Grafana in spec.grafana.operator.instanceSelector");
     };
     let [namespace, name] =
         [&grafana.metadata.namespace, &grafana.metadata.name].map(|part| part.as_deref().unwrap_or_default());
@@ -187,6 +187,6 @@ fn no_instance(plan: &Plan<'_>, resource: &DynamicObject) -> String {
         String::new()
     };
     format!(
-        "{START}: to give Grafana {namespace}/{name} the data sources, with any read tokens, write spec.grafana.operator.{field}{in_chart}"
+        "{START}: to give Grafana {namespace}/{name} the data sources, with any read tokens, set spec.grafana.operator.{field}{in_chart}"
     )
 }

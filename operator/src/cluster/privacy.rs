@@ -86,7 +86,7 @@ fn key_problem(rules: &[RedactRule], spec: &TracingClusterSpec) -> Option<Proble
             .as_ref()
             .is_some_and(|with| with.trim().eq_ignore_ascii_case(HASH))
     })?;
-    let message = "hash needs a key: write spec.limits.redactKeySecretName in the TracingCluster";
+    let message = "hash needs a key: set spec.limits.redactKeySecretName in the TracingCluster";
     spec.limits
         .redact_key_secret_name
         .is_none()

@@ -62,7 +62,7 @@ pub(crate) fn of_cluster(spec: &TracingClusterSpec, running: Option<&TracingClus
         && spec.auth.written_access_mode().is_none()
     {
         let message =
-            format!("must be written with {reason}: write Required, or ProtectReads to go on accepting every sender");
+            format!("must be set with {reason}: use Required, or ProtectReads to keep accepting every sender");
         // The API server refuses a new spec with this fault.
         faults.add(true, "spec.auth.access.mode".to_owned(), message);
     }

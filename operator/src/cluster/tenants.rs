@@ -310,14 +310,14 @@ fn admit(
     }
     if spec.auth.mode == AuthMode::None && id != SINGLE {
         let message = format!(
-            "the TracingCluster has spec.auth.mode None, so everything belongs to {SINGLE}: set it to Header, or write \
+            "the TracingCluster has spec.auth.mode None, so everything belongs to {SINGLE}: set it to Header, or set \
              spec.tenantId: {SINGLE}"
         );
         return Err((Rejection::SingleTenant, message));
     }
     if let Some(older) = taken.get(id) {
         let message =
-            format!("{older} is older and has tenant id {id} too: delete one of them, or write another spec.tenantId");
+            format!("{older} is older and has tenant id {id} too: delete one of them, or set another spec.tenantId");
         return Err((Rejection::Conflict, message));
     }
     Ok(())
@@ -348,7 +348,7 @@ pub(super) fn wanted(
     if let Some(maximum) = longest_retention(spec).filter(|maximum| in_effect > *maximum) {
         patch.retention = Some(maximum);
         notes.push(format!(
-            "retention is cut from {in_effect} to {maximum}, the TracingCluster's spec.retention.maximum"
+            "retention is lowered from {in_effect} to {maximum}, the TracingCluster's spec.retention.maximum"
         ));
     }
     retention_rules::apply(&tenant.spec.retention, in_effect, &mut patch);

@@ -104,14 +104,14 @@ impl Prometheuses {
                     "label namespace {namespace} to match its {theirs}NamespaceSelector, {}",
                     json!(wanted)
                 ),
-                None => format!("write {theirs}NamespaceSelector: {{}} in that Prometheus"),
+                None => format!("set {theirs}NamespaceSelector: {{}} in that Prometheus"),
             });
         }
         let wanted = selector(&spec[format!("{theirs}Selector")]);
-        let wanted = wanted.ok_or_else(|| format!("write {theirs}Selector: {{}} in that Prometheus"))?;
+        let wanted = wanted.ok_or_else(|| format!("set {theirs}Selector: {{}} in that Prometheus"))?;
         let missing = required(&wanted, object.labels());
         let all = Labels::from_iter(missing.clone().into_iter().chain(object.labels().clone()));
-        let line = format!("write spec.observability.{ours}.labels: {}", json!(missing));
+        let line = format!("set spec.observability.{ours}.labels: {}", json!(missing));
         match (selects(&wanted, &all), missing.is_empty()) {
             (false, true) => Err(format!(
                 "change its {theirs}Selector, which excludes the object's labels"
@@ -145,7 +145,7 @@ impl Prometheuses {
         }
         let Some(server) = self.choose(cluster, trust, &optional.objects) else {
             let message = "the operator sees no Prometheus resource: if yours selects by labels, as kube-prometheus-stack's does, \
-                           write labels: {release: NAME} in serviceMonitor, podMonitor and prometheusRule of spec.observability";
+                           set labels: {release: NAME} in serviceMonitor, podMonitor and prometheusRule of spec.observability";
             selection.delivery = Some(Delivery::Pending(message.to_owned()));
             return selection;
         };
@@ -174,7 +174,7 @@ impl Prometheuses {
                         missing.insert("prometheus".to_owned(), server.name_any());
                     }
                     format!(
-                        "to let it copy read tokens into namespace {at}, write spec.observability.podMonitor.labels: {}{}",
+                        "to let it copy read tokens into namespace {at}, set spec.observability.podMonitor.labels: {}{}",
                         json!(missing),
                         trust::in_chart(cluster, &at)
                     )

@@ -226,7 +226,7 @@ impl Sidecars {
                 trust::in_chart(cluster, at)
             };
             Delivery::Failed(format!(
-                "the Grafana in namespace {at} has no data source: to give it those of this cluster, with any read tokens, write \
+                "the Grafana in namespace {at} has no data source: to give it this cluster's data sources, with any read tokens, set \
                  spec.grafana.sidecar.{fields}{in_chart}"
             ))
         };
@@ -249,7 +249,7 @@ impl Sidecars {
         deliveries.max().or_else(|| match namespace {
             Some(namespace) => Some(Delivery::Pending(format!(
                 "the data sources are in namespace {namespace}, and the operator sees no pod of Grafana with a sidecar: if it \
-                 runs elsewhere, write spec.grafana.sidecar.namespace"
+                 runs elsewhere, set spec.grafana.sidecar.namespace"
             ))),
             None => self.labelled.first().map(|at| failed(at, &[format!("namespace: {at}")])),
         })

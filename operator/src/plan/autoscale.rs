@@ -219,7 +219,7 @@ impl<'a> Autoscaler<'a> {
         }
         let cause = self.start_failure().map(|cause| format!("; {cause}"));
         let why = format!(
-            "{} pods that did not start are taken back{}",
+            "{} pods that did not start are removed{}",
             self.desired - next,
             cause.unwrap_or_default()
         );

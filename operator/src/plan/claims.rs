@@ -50,7 +50,7 @@ pub(super) fn pending_reason(view: &ClusterView<'_>, pod: &str) -> Option<String
     let name = names::claim(pod);
     Some(match claim.pending.as_ref()? {
         Pending::NoClass(class) => format!(
-            "volume claim {name} gets no volume: there is no StorageClass {class}. Create it, or write another \
+            "volume claim {name} gets no volume: there is no StorageClass {class}. Create it, or set another \
              spec.persistence.storageClassName (`kubectl get storageclass` lists them)"
         ),
         Pending::Provisioner(message) => format!("volume claim {name} gets no volume: {message}"),

@@ -52,7 +52,7 @@ pub enum AccessProblem {
     #[error("a claim of a JWT has no name, or is too long")]
     Unusable,
     #[error(
-        "grants are limited to {} KiB per tenant and {} KiB for all tenants: write \"*\" for all ServiceAccounts of a \
+        "grants are limited to {} KiB per tenant and {} KiB for all tenants: use \"*\" for all ServiceAccounts of a \
          namespace, or use the tokens in Secrets",
         TENANT_BYTES_MAX >> 10,
         TENANTS_BYTES_MAX >> 10

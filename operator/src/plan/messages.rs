@@ -25,7 +25,7 @@ pub(super) fn describe_action(action: &PlannedAction, observed: &Observed) -> St
             Command::Drain { member, .. } => format!("{} is drained", pod_of(member)),
             Command::Undrain { member } => format!("{} returns to full service", pod_of(member)),
             Command::Finalize { format } => format!("format level {format} is enabled"),
-            Command::SetZones { zones } => format!("the ring is told the zones of {} nodes", zones.len()),
+            Command::SetZones { zones } => format!("the ring records the zones of {} nodes", zones.len()),
             _ => format!("{pod} is sent an admin command"),
         },
         PlannedAction::Evict { pod, .. } => format!("{pod} restarts"),

@@ -31,7 +31,7 @@ pub fn deferral(view: &ClusterView<'_>) -> Option<&'static str> {
         return Some("a move needs three copies and three voters, so raise spec.replicas and spec.replicationFactor");
     }
     if upgrade.strategy == UpgradeStrategy::Manual {
-        return Some("move one yourself, or write spec.upgrade.strategy: Automatic");
+        return Some("move one yourself, or set spec.upgrade.strategy: Automatic");
     }
     let is_closed = |window| window::is_open(window, view.observed.now) != Ok(true);
     let is_waiting = upgrade.maintenance_window.as_ref().is_some_and(is_closed);

@@ -254,14 +254,14 @@ pub(super) fn blocked(view: &ClusterView<'_>) -> Option<Stall> {
 pub(super) fn old_nodes(view: &ClusterView<'_>) -> Option<Stall> {
     let old = view.observed.lookups.old_nodes.as_ref()?;
     let change = format!(
-        "write {} in spec.version or remove it, and change any tag or digest in spec.image",
+        "set {} in spec.version or remove it, and change any tag or digest in spec.image",
         view.cluster.operator_version
     );
     let message = match view.observed.is_stopped() {
         true => format!("the nodes of version {old} are stopped, and are too old to be started again: {change}"),
         false => format!(
-            "nodes of version {old} are too old for a rolling upgrade, so their settings and pods are not changed. Write \
-             spec.hibernated: true and wait until the phase is Hibernated; {change}; then write spec.hibernated: false"
+            "nodes of version {old} are too old for a rolling upgrade, so their settings and pods are not changed. Set \
+             spec.hibernated: true and wait until the phase is Hibernated; {change}; then set spec.hibernated: false"
         ),
     };
     Some(Stall {

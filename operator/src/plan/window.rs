@@ -18,7 +18,7 @@ const LONGEST: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Whether the window is open; an error if it is invalid.
 pub fn is_open(window: &MaintenanceWindow, now: Timestamp) -> Result<bool, String> {
     let invalid = |what: &str| format!("spec.upgrade.maintenanceWindow.{what}");
-    let unreadable = |error: CronError| invalid(&format!("cron: write five fields, as in \"0 2 * * 6\": {error}"));
+    let unreadable = |error: CronError| invalid(&format!("cron: use five fields, as in \"0 2 * * 6\": {error}"));
     // Sloppy ranges are steps without an end, such as `5/15`.
     let parser = CronParser::builder().seconds(Seconds::Disallowed).sloppy_ranges(true);
     let cron = parser.build().parse(&window.cron).map_err(unreadable)?;
@@ -28,8 +28,11 @@ pub fn is_open(window: &MaintenanceWindow, now: Timestamp) -> Result<bool, Strin
         .map_err(|error| invalid(&format!("duration: {error}")))?;
     let length = SignedDuration::try_from(length).unwrap_or(LONGEST).min(LONGEST);
     let zone = window.time_zone.as_deref().unwrap_or("UTC");
-    let zone = time_zone(zone)
-        .ok_or_else(|| invalid(&format!("timeZone: {zone:?} is unknown; write one like Europe/Berlin")))?;
+    let zone = time_zone(zone).ok_or_else(|| {
+        invalid(&format!(
+            "timeZone: {zone:?} is unknown; use a name such as Europe/Berlin"
+        ))
+    })?;
 
     // The minutes in which a window that is open now may have begun.
     let this_minute = Timestamp::from_second(now.as_second() - now.as_second().rem_euclid(60)).unwrap_or(now);

@@ -62,7 +62,7 @@ pub(super) fn summary(source: &str, problem: Option<&str>) -> String {
         ),
         Some(problem) => format!(
             "warning: {source} may not have flushed: {problem}. The copy lacks the spans that are only on the volumes of \
-             {source}: those of its last minutes of ingest, and all since its uploads began to fail, if they do.\n"
+             {source}: the spans of its last minutes and, if its uploads are failing, all spans since the first failure.\n"
         ),
     }
 }

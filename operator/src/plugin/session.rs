@@ -82,7 +82,7 @@ impl Session {
             .await?;
         if let Some(spec) = patch.get("spec") {
             eprintln!(
-                "If {name} is applied from Git, write spec: {spec} there too. Otherwise Argo CD or Flux reverts this, and kubectl \
+                "If {name} is applied from Git, set spec: {spec} there too. Otherwise Argo CD or Flux reverts this, and kubectl \
                  apply --server-side reports a conflict with {FIELD_MANAGER} until it is run with --force-conflicts."
             );
         }

@@ -274,16 +274,16 @@ impl<'a> Judge<'a> {
             _ => format!("Grafana has {}", named.join(", ")),
         };
         Err(match uid {
-            Some(uid) if is_complete => Failed(format!("there is no data source {uid}; {seen}: write {line}")),
+            Some(uid) if is_complete => Failed(format!("there is no data source {uid}; {seen}: set {line}")),
             Some(uid) => Pending(format!(
-                "data source {uid} is not seen; {seen}: if the uid is wrong, write {line}"
+                "data source {uid} is not seen; {seen}: if the uid is wrong, set {line}"
             )),
             None if candidates.is_empty() && link.kind == LOKI => Failed(format!(
-                "{seen}: write {line}, or add its data source; with --loki-url, {}",
+                "{seen}: set {line}, or add its data source; with --loki-url, {}",
                 self.command()
             )),
-            None if candidates.is_empty() => Failed(format!("{seen}: add its data source, or write {line}")),
-            None => Failed(format!("{seen}: write the one to link to, as in {line}")),
+            None if candidates.is_empty() => Failed(format!("{seen}: add its data source, or set {line}")),
+            None => Failed(format!("{seen}: choose the one to link to, as in {line}")),
         })
     }
 
@@ -324,7 +324,7 @@ impl<'a> Judge<'a> {
             return Ok(());
         }
         Err(Pending(format!(
-            "the series are written to another host than {} reads: if it has them, write spec.grafana.correlations.{}: {}",
+            "the series are written to another host than {} reads: if it has them, set spec.grafana.correlations.{}: {}",
             prometheus.describe(),
             METRICS.field,
             prometheus.uid.as_deref().unwrap_or_default()
@@ -391,7 +391,7 @@ fn scraping(cluster: &Cluster, objects: &Objects) -> Result<(), Delivery> {
         Some(Confirmed(_)) => Ok(()),
         Some(obstacle) => Err(obstacle),
         None => Err(Pending(
-            "no PodMonitor scrapes the series: unless you scrape /metrics/spans yourself, write spec.spanMetrics.remoteWrite".to_owned(),
+            "no PodMonitor scrapes the series: unless you scrape /metrics/spans yourself, set spec.spanMetrics.remoteWrite".to_owned(),
         )),
     }
 }
@@ -403,7 +403,7 @@ fn generated(series: &Series, part: Processor) -> Result<(), Delivery> {
         false => "enabled: Always",
     };
     Err(Failed(format!(
-        "the nodes do not generate its series: write spec.spanMetrics.{line}"
+        "the nodes do not generate its series: set spec.spanMetrics.{line}"
     )))
 }
 

@@ -17,7 +17,7 @@ use crate::objects::delivery::Delivery;
 use crate::observe::state::Observed;
 
 pub(super) const TENANT_LABEL_REMEDY: &str = "tenants overwrite each other in a receiver that ignores X-Scope-OrgID, as Prometheus does, \
-    so write spec.spanMetrics.tenantLabel: tenant";
+    so set spec.spanMetrics.tenantLabel: tenant";
 /// Granularity of the time of the last write, so that a settled cluster's status does not change.
 const STEP_SECONDS: i64 = 600;
 /// Granularity of that time in a tenant's status: there may be a thousand tenants, and each change costs a write.
@@ -80,14 +80,14 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
     }
     let scrape = cluster.spec.span_metrics.scrape;
     if scrape == When::Always && lacks_tokens(cluster) {
-        let message = "there is no PodMonitor, because with several tenants it needs tokens: write spec.auth.access.mode: Required, or use \
+        let message = "there is no PodMonitor, because with several tenants it needs tokens: set spec.auth.access.mode: Required, or use \
                        spec.spanMetrics.remoteWrite and leave out spec.spanMetrics.scrape";
         return conditions.set(ConditionType::SpanMetricsWritten, false, "ScrapeNeedsTokens", message);
     }
     if settings.remote_write.is_empty() {
         let hint = match scrape {
             When::Auto if lacks_tokens(cluster) => {
-                "; with several tenants a PodMonitor needs tokens: name a receiver, or write spec.auth.access.mode: Required"
+                "; with several tenants a PodMonitor needs tokens: name a receiver, or set spec.auth.access.mode: Required"
             }
             _ => "",
         };

@@ -61,7 +61,7 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
     }
     let [write, read] = names;
     Some(if wait {
-        let text = format!("Secrets {write} and {read} are written once every node accepts their tokens");
+        let text = format!("Secrets {write} and {read} are created once every node accepts their tokens");
         (false, "Issuing", text)
     } else {
         let sdk = names::tenant_token(&verdict.name, &names::sdk_settings(WRITE));

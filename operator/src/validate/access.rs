@@ -31,7 +31,7 @@ pub(super) fn check(
     let mut served = tenants.filter(|tenant| is_accepted(tenant) && tenant.metadata.deletion_timestamp.is_none());
     if let Some(tenant) = served.find(|tenant| tenant_id(tenant) != SINGLE_TENANT) {
         let message = format!(
-            "None would cut off the clients of TracingTenant {}/{}: write Header, or first delete the TracingTenants",
+            "None would cut off the clients of TracingTenant {}/{}: set Header, or first delete the TracingTenants",
             tenant.namespace().unwrap_or_default(),
             tenant.name_any()
         );

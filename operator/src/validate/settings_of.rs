@@ -37,34 +37,34 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
         "addresses are the operator's; Service ports are spec.receivers",
     ),
     ("listen.http", "addresses are the operator's"),
-    ("listen.tls", "write spec.clientTls"),
+    ("listen.tls", "set spec.clientTls"),
     ("listen.peer", "addresses are the operator's"),
     ("listen.admin", "addresses are the operator's"),
     (
         "cluster",
-        "write spec.topology, spec.raft, spec.replicationFactor and spec.tls",
+        "set spec.topology, spec.raft, spec.replicationFactor and spec.tls",
     ),
-    ("storage.type", "write spec.storage"),
-    ("storage.prefix", "write spec.storage"),
-    ("storage.ca_file", "write spec.storage.tls.caConfigMapRef"),
-    ("storage.s3", "write spec.storage.s3"),
-    ("storage.gcs", "write spec.storage.gcs"),
-    ("storage.azure", "write spec.storage.azure"),
-    ("storage.filesystem", "write spec.storage"),
+    ("storage.type", "set spec.storage"),
+    ("storage.prefix", "set spec.storage"),
+    ("storage.ca_file", "set spec.storage.tls.caConfigMapRef"),
+    ("storage.s3", "set spec.storage.s3"),
+    ("storage.gcs", "set spec.storage.gcs"),
+    ("storage.azure", "set spec.storage.azure"),
+    ("storage.filesystem", "set spec.storage"),
     ("scanners.certificate_name", "the name is the operator's"),
-    ("scanners.cores_max", "write spec.scanners.maxReplicas"),
-    ("backup", "write spec.backup"),
-    ("incidents", "write spec.incidents"),
-    ("links", "write spec.links and spec.grafana"),
-    ("remote_clusters", "write spec.remoteClusters"),
-    ("tenancy", "write spec.auth"),
-    ("access", "write spec.auth.access"),
+    ("scanners.cores_max", "set spec.scanners.maxReplicas"),
+    ("backup", "set spec.backup"),
+    ("incidents", "set spec.incidents"),
+    ("links", "set spec.links and spec.grafana"),
+    ("remote_clusters", "set spec.remoteClusters"),
+    ("tenancy", "set spec.auth"),
+    ("access", "set spec.auth.access"),
     ("limits.tenants", "make a TracingTenant"),
     (
         "limits.delete_tenants",
         "delete a TracingTenant that has deletionPolicy: Delete",
     ),
-    ("limits.tenant_holders", "write spec.auth.tenancy.adopt"),
+    ("limits.tenant_holders", "set spec.auth.tenancy.adopt"),
     (
         "limits.suspended_tenants",
         "the operator suspends invalid TracingTenants",
@@ -94,7 +94,7 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     if !cluster.is_single {
         peers(&mut settings, cluster);
         if !cluster.has_certificates() {
-            let message = "Disabled is for one node: several nodes need TLS between each other, so write SelfSigned, CertManager or Secret";
+            let message = "Disabled is for one node: several nodes need TLS between each other, so set SelfSigned, CertManager or Secret";
             problems.push(Problem::new("spec.tls.mode", message));
         }
     }

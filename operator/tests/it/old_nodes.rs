@@ -91,7 +91,7 @@ async fn old_nodes_are_left_alone_and_their_successors_get_every_policy() {
         let kubernetes = old_cluster(spec, version, reported.then_some(version)).await;
         let before = of_nodes(&kubernetes);
         edit(&kubernetes, json!({"retention": {"default": "3d"}, "replicas": 3})).await;
-        assert_stalled(&kubernetes, "NodesTooOld", "Write spec.hibernated: true");
+        assert_stalled(&kubernetes, "NodesTooOld", "Set spec.hibernated: true");
         assert_eq!(of_nodes(&kubernetes), before, "{version}");
         assert_eq!(replicas(&kubernetes), 1);
 
@@ -182,13 +182,13 @@ fn a_nodes_report_counts_before_its_label_and_before_the_status() {
 #[tokio::test]
 async fn an_old_version_is_refused_for_a_new_cluster_and_as_a_rollback() {
     let new = created(json!({"version": "0.5.0"})).await;
-    assert_stalled(&new, "UpgradeBlocked", "write at least 0.6.0");
+    assert_stalled(&new, "UpgradeBlocked", "set at least 0.6.0");
     assert_eq!(of_nodes(&new), [None, None, None]);
 
     let running = created(json!({})).await;
     let before = of_nodes(&running);
     edit(&running, json!({"version": "0.5.0"})).await;
-    assert_stalled(&running, "UpgradeBlocked", "write at least 0.6.0");
+    assert_stalled(&running, "UpgradeBlocked", "set at least 0.6.0");
     assert_eq!(of_nodes(&running), before);
 }
 

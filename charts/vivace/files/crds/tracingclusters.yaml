@@ -134,7 +134,7 @@ spec:
                                   nullable: true
                                   type: object
                                   x-kubernetes-validations:
-                                  - message: "an entry has no value: write one, or remove the key"
+                                  - message: "an entry has no value: set one, or remove the key"
                                     rule: self.all(key, type(self[key]) == string)
                                 issuer:
                                   description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
@@ -152,7 +152,7 @@ spec:
                               - issuer
                               type: object
                               x-kubernetes-validations:
-                              - message: "claims or subject has no value: write one, or remove the key"
+                              - message: "claims or subject has no value: set one, or remove the key"
                                 rule: >-
                                   size(dyn(self)) == size([has(self.claims), has(self.issuer),
                                   has(self.subject)].filter(isSet, isSet))
@@ -182,7 +182,7 @@ spec:
                               nullable: true
                               type: object
                               x-kubernetes-validations:
-                              - message: "an entry has no value: write one, or remove the key"
+                              - message: "an entry has no value: set one, or remove the key"
                                 rule: self.all(key, type(self[key]) == string)
                             roles:
                               description: "Its permissions. Required. Change: live."
@@ -221,7 +221,7 @@ spec:
                           - roles
                           type: object
                           x-kubernetes-validations:
-                          - message: "hide or resource or spans has no value: write one, or remove the key"
+                          - message: "hide or resource or spans has no value: set one, or remove the key"
                             rule: >-
                               size(dyn(self)) == size([has(self.certificate), has(self.hide), has(self.jwt),
                               has(self.name), has(self.remoteClusters), has(self.resource), has(self.roles),
@@ -328,7 +328,7 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       mode:
-                        description: "The treatment of requests without a valid token. Write it with auth.mode Header or outside exposure. Default: ProtectReads. Change: live."
+                        description: "What happens to requests without a valid token. You must set it if auth.mode is Header, or if the cluster is exposed outside Kubernetes. Default: ProtectReads. Change: live."
                         enum:
                         - Open
                         - Observe
@@ -388,11 +388,11 @@ spec:
                             nullable: true
                             type: object
                             x-kubernetes-validations:
-                            - message: "an entry has no value: write one, or remove the key"
+                            - message: "an entry has no value: set one, or remove the key"
                               rule: self.all(key, type(self[key]) == string)
                         type: object
                         x-kubernetes-validations:
-                        - message: "matchExpressions or matchLabels has no value: write one, or remove the key"
+                        - message: "matchExpressions or matchLabels has no value: set one, or remove the key"
                           rule: >-
                             size(dyn(self)) == size([has(self.matchExpressions),
                             has(self.matchLabels)].filter(isSet, isSet))
@@ -449,7 +449,7 @@ spec:
                         x-kubernetes-list-type: set
                       maxTenants:
                         default: 1000
-                        description: "Most tenants that are created implicitly by sending spans. Default: 1000. Change: rolling restart."
+                        description: "Maximum number of tenants that are created implicitly by sending spans. Default: 1000. Change: rolling restart."
                         format: int32
                         maximum: 10000.0
                         minimum: 0.0
@@ -514,11 +514,11 @@ spec:
                             nullable: true
                             type: object
                             x-kubernetes-validations:
-                            - message: "an entry has no value: write one, or remove the key"
+                            - message: "an entry has no value: set one, or remove the key"
                               rule: self.all(key, type(self[key]) == string)
                         type: object
                         x-kubernetes-validations:
-                        - message: "matchExpressions or matchLabels has no value: write one, or remove the key"
+                        - message: "matchExpressions or matchLabels has no value: set one, or remove the key"
                           rule: >-
                             size(dyn(self)) == size([has(self.matchExpressions),
                             has(self.matchLabels)].filter(isSet, isSet))
@@ -533,7 +533,7 @@ spec:
                   message: "tenants go with auth.mode Header: in that mode each grant names its tenants, or \"*\" for all; in other modes it names none"
                   reason: FieldValueInvalid
                   rule: "(has(self.access) && has(self.access.grants) ? self.access.grants : []).all(grant, (has(grant.tenantsFrom) || (has(grant.tenants) && size(grant.tenants) > 0)) == ((has(self.mode) ? self.mode : 'None') == 'Header'))"
-                - message: "access has no value: write one, or remove the key"
+                - message: "access has no value: set one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.access), has(self.mode),
                     has(self.tenancy)].filter(isSet, isSet))
@@ -788,8 +788,8 @@ spec:
                         type: string
                       role:
                         description: >-
-                          A role of AWS that the nodes assume for this bucket, with those keys or that
-                          identity; with type S3 and only then.
+                          An AWS role that the nodes assume for this bucket, using the backup's
+                          credentials or their own identity; with type S3 and only then.
                         properties:
                           arn:
                             description: "The role's ARN. Required. Change: rolling restart."
@@ -861,12 +861,12 @@ spec:
                       reason: FieldValueInvalid
                       rule: has(self.azure) == (self.type == 'Azure')
                     - fieldPath: .type
-                      message: "a backup needs a bucket: write S3, GCS or Azure"
+                      message: "a backup needs a bucket: use S3, GCS or Azure"
                       reason: FieldValueInvalid
                       rule: self.type != 'Filesystem'
                   suspended:
                     default: false
-                    description: "Makes no snapshots, as for a cluster that only restores one. Default: false. Change: rolling restart."
+                    description: "Whether snapshots are suspended, for example in a cluster that only restores one. Default: false. Change: rolling restart."
                     type: boolean
                   takeOver:
                     description: "The id of another cluster whose backup this one continues, as condition BackedUp names it. Default: none; a restored cluster continues a backup only in the original's bucket and prefix. Change: rolling restart."
@@ -874,7 +874,7 @@ spec:
                     pattern: ^[0-9a-f]{32}$
                     type: string
                   verifyPeriod:
-                    description: "The runs together read both copies of every object once in this time, and replace a damaged one. Default: 7d. Change: rolling restart."
+                    description: "How often every object is verified in both buckets. Backup runs replace a damaged copy. Default: 7d. Change: rolling restart."
                     maxLength: 35
                     minLength: 2
                     pattern: >-
@@ -935,7 +935,7 @@ spec:
                     type: object
                   mode:
                     default: SelfSigned
-                    description: "Source of the certificate that nodes present to clients. Lifetimes are those of tls. Default: SelfSigned. Change: rolling restart."
+                    description: "Source of the certificate that nodes present to clients. The lifetimes in spec.tls apply to it too. Default: SelfSigned. Change: rolling restart."
                     enum:
                     - Disabled
                     - SelfSigned
@@ -1004,7 +1004,7 @@ spec:
                     type: object
                 type: object
               config:
-                description: "Node settings that are merged over the operator's, in the form of the node's settings file. A last resort: it shows as condition ConfigOverridden. Its rules of redaction are added to those of limits.redact. Default: nothing. Change: live for limits, else rolling restart."
+                description: "Node settings that are merged over the operator's, in the form of the node's settings file. Use it only for settings that have no field; the condition ConfigOverridden reports it. Its redaction rules are added to the rules in limits.redact. Default: nothing. Change: live for limits, else rolling restart."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
@@ -1026,7 +1026,7 @@ spec:
                         description: "Whether the routes are created. Default: false. Change: live."
                         type: boolean
                       hostnames:
-                        description: "Host names. Default: those of the Gateway's listener. Change: live."
+                        description: "Host names. Default: the host names of the Gateway's listener. Change: live."
                         items:
                           maxLength: 253
                           minLength: 1
@@ -1077,7 +1077,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Annotations. Default: those that raise nginx's body size limit to that of the nodes. Change: live."
+                        description: "Annotations. Default: annotations that raise nginx's body size limit to the nodes' limit. Change: live."
                         maxProperties: 32
                         type: object
                       className:
@@ -1090,7 +1090,7 @@ spec:
                         description: "Whether the object is created. Default: false. Change: live."
                         type: boolean
                       host:
-                        description: "Host name; the paths are those of the node's own ports. Default: none. Change: live."
+                        description: "Host name. The paths are the same as on the node's own ports. Default: none. Change: live."
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1117,7 +1117,7 @@ spec:
                         description: "Whether the object is created. Default: true. Change: live."
                         type: boolean
                       extraEgress:
-                        description: "Egress rules in addition to those for other nodes, DNS and the object store. For a store behind an in-cluster Service, the ports of its pods are allowed. Default: none. Change: live."
+                        description: "Egress rules in addition to the built-in rules for other nodes, DNS and the object store. For a store behind an in-cluster Service, the ports of its pods are allowed. Default: none. Change: live."
                         items:
                           description: >-
                             NetworkPolicyEgressRule describes a particular set of traffic that is allowed
@@ -1314,7 +1314,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       extraIngress:
-                        description: "Ingress rules in addition to those for senders, readers, other nodes and the operator. Default: none. Change: live."
+                        description: "Ingress rules in addition to the built-in rules for senders, readers, other nodes and the operator. Default: none. Change: live."
                         items:
                           description: >-
                             NetworkPolicyIngressRule describes a particular set of traffic that is allowed
@@ -1803,7 +1803,7 @@ spec:
                     type: object
                   preferSameZone:
                     default: Auto
-                    description: "Whether the ingest Service leads a sender to a node of its own zone, while one is ready there. Write Never if most senders are in one zone. Default: Auto. Change: live, for new connections."
+                    description: "Whether the ingest Service routes a sender to a node in its own zone, while one is ready there. Set Never if most senders are in one zone. Default: Auto. Change: live, for new connections."
                     enum:
                     - Auto
                     - Always
@@ -2000,7 +2000,7 @@ spec:
                         description: "Whether it may be edited in Grafana, if the sidecar provisions it; edits are reverted. Default: false. Change: live."
                         type: boolean
                       enabled:
-                        description: "Whether the cluster's own data source is created, which shows all its spans. Those of tenants and views do not depend on it. Default: true, unless a grant has a view of these spans. Change: live."
+                        description: "Whether the cluster's own data source is created, which shows all its spans. The data sources of tenants and views do not depend on this field. Default: true, unless a grant has a view of these spans. Change: live."
                         type: boolean
                       isDefault:
                         default: false
@@ -2044,7 +2044,7 @@ spec:
                         type: boolean
                       enabled:
                         default: Auto
-                        description: "When these objects are created; Auto: if the kind is served. Default: Auto. Change: live."
+                        description: "When these objects are created; Auto: if their CRD is installed. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -2144,7 +2144,7 @@ spec:
                         maxLength: 63
                         type: string
                       namespace:
-                        description: "Namespace to write to. The data sources bring their read tokens there. Default: the one that Grafana's sidecar watches, if that Grafana may have the tokens. Change: live."
+                        description: "Namespace in which the data sources are created, together with their read tokens. Default: the one that Grafana's sidecar watches, if that Grafana may have the tokens. Change: live."
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -2212,7 +2212,7 @@ spec:
                     pattern: ^https?://[^ ?#|>]+$
                     type: string
                   receivers:
-                    description: "Each receiver that matches an incident is told when it opens and when it ends. Default: none. Change: rolling restart."
+                    description: "Each receiver that matches an incident is notified when it opens and when it ends. Default: none. Change: rolling restart."
                     items:
                       description: A receiver of notifications.
                       properties:
@@ -2299,7 +2299,7 @@ spec:
                           minLength: 1
                           type: string
                         services:
-                          description: "Only incidents that lie in these services or affect them; * stands for any text. Default: any. Change: rolling restart."
+                          description: "Only incidents that begin in these services or affect them; * stands for any text. Default: any. Change: rolling restart."
                           items:
                             maxLength: 253
                             type: string
@@ -2580,7 +2580,7 @@ spec:
                       ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   maxLiveTraces:
-                    description: "Traces of a tenant that may be live at once in one shard. Default: the node's, 100000. Change: live."
+                    description: "Maximum number of a tenant's traces that one shard holds in memory before they are flushed. Default: the node's, 100000. Change: live."
                     format: int32
                     maximum: 100000000.0
                     minimum: 1.0
@@ -2724,7 +2724,7 @@ spec:
                   redactDisabled:
                     description: "The default rules of redaction that are switched off. The others apply after redact. Default: none. Change: live."
                     items:
-                      description: A built-in rule that applies without being written.
+                      description: A built-in rule that applies by default.
                       enum:
                       - header-credentials
                       - url-credentials
@@ -2742,7 +2742,7 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: "redact has no value: write one, or remove the key"
+                - message: "redact has no value: set one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces),
@@ -2811,11 +2811,11 @@ spec:
                     - trace
                     type: string
                   podMonitor:
-                    description: "Prometheus operator's PodMonitor, for set-ups that select those. Default: none."
+                    description: "Prometheus operator's PodMonitor, for a Prometheus that selects PodMonitors. Default: none."
                     properties:
                       enabled:
                         default: Auto
-                        description: "When the object is created; Auto: if PodMonitor is served and ServiceMonitor is not. Default: Auto. Change: live."
+                        description: "When the object is created; Auto: if the CRD of PodMonitor is installed and the CRD of ServiceMonitor is not. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -2825,7 +2825,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: the labels that a Prometheus resource selects. Change: live."
                         maxProperties: 32
                         type: object
                     type: object
@@ -2843,7 +2843,7 @@ spec:
                         x-kubernetes-list-type: set
                       enabled:
                         default: Auto
-                        description: "When the object is created; Auto: if the kind is served. Default: Auto. Change: live."
+                        description: "When the object is created; Auto: if its CRD is installed. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -2853,7 +2853,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: the labels that a Prometheus resource selects. Change: live."
                         maxProperties: 32
                         type: object
                       runbook:
@@ -2868,7 +2868,7 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: "When the object is created; Auto: if the kind is served. Default: Auto. Change: live."
+                        description: "When the object is created; Auto: if its CRD is installed. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -2886,7 +2886,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: the labels that a Prometheus resource selects. Change: live."
                         maxProperties: 32
                         type: object
                     type: object
@@ -2912,7 +2912,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   autoReplaceAfter:
                     default: 30m
-                    description: "How long a node may be without its volume, or wait for one on a drained machine, before the operator replaces it; 0s never. It does so only while everything the node held has another copy. Default: 30m. Change: live."
+                    description: "How long a node may be without its volume, or wait for one on a drained machine, before the operator replaces it. 0s turns replacement off. A node is replaced only if all its data has another copy. Default: 30m. Change: live."
                     maxLength: 35
                     minLength: 2
                     pattern: >-
@@ -2979,7 +2979,7 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
               priorityClassName:
-                description: "PriorityClass of the pods. Default: that of Kubernetes. Change: rolling restart."
+                description: "PriorityClass of the pods. Default: the default PriorityClass of Kubernetes. Change: rolling restart."
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -3113,7 +3113,7 @@ spec:
                     type: object
                 type: object
               remoteClusters:
-                description: "The other clusters that a query may cover, such as those of other regions. Default: none."
+                description: "The other clusters that a query may cover, for example in other regions. Default: none."
                 properties:
                   clusters:
                     description: "The clusters, at most 16 for each local tenant. Default: none. Change: live; rolling restart for a new Secret or ConfigMap."
@@ -3259,7 +3259,7 @@ spec:
                     type: string
                   deleteGrace:
                     default: 1h
-                    description: "Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Default: 1h. Change: rolling restart."
+                    description: "How long a replaced or expired block stays in the bucket. It must be longer than the longest query. Default: 1h. Change: rolling restart."
                     maxLength: 35
                     minLength: 2
                     pattern: >-
@@ -3293,7 +3293,7 @@ spec:
                     nullable: true
                     type: number
                   maxBytes:
-                    description: "Size budget of all tenants together: beyond it the oldest blocks are deleted, but never those of the last hour. Default: none. Change: live."
+                    description: "Size budget of all tenants together: above this size the oldest blocks are deleted, but never the blocks of the last hour. Default: none. Change: live."
                     maxLength: 18
                     pattern: >-
                       ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
@@ -3333,7 +3333,7 @@ spec:
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
-                - message: "default or erase or keep or keepPercent or thinAfter has no value: write one, or remove the key"
+                - message: "default or erase or keep or keepPercent or thinAfter has no value: set one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.default), has(self.deleteGrace),
                     has(self.erase), has(self.keep), has(self.keepPercent), has(self.maxBytes),
@@ -3426,7 +3426,7 @@ spec:
                     type: object
                   maxReplicas:
                     default: 4
-                    description: "Maximum number of scanners. The default scan budget of a query counts on this many, so with mode External write the autoscaler's maximum. Default: 4. Change: live."
+                    description: "Maximum number of scanners. A query's default scan budget assumes this many scanners, so with mode External, set it to the autoscaler's maximum. Default: 4. Change: live."
                     format: int32
                     maximum: 500.0
                     minimum: 1.0
@@ -3481,7 +3481,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                     type: object
                   priorityClassName:
-                    description: "PriorityClass of the scanners. Default: that of Kubernetes. Change: scanners restart."
+                    description: "PriorityClass of the scanners. Default: the default PriorityClass of Kubernetes. Change: scanners restart."
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -3522,7 +3522,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Annotations in addition to those for the mode of the credentials. Default: none. Change: live."
+                        description: "Annotations in addition to the ones that the credentials' mode requires. Default: none. Change: live."
                         maxProperties: 32
                         type: object
                       create:
@@ -3552,7 +3552,7 @@ spec:
                     - name
                     type: object
                   tolerations:
-                    description: "Taints that scanners tolerate, such as those of spot machines; spec.tolerations does not apply. Default: none. Change: scanners restart."
+                    description: "Taints that scanners tolerate, for example on spot machines; spec.tolerations does not apply. Default: none. Change: scanners restart."
                     items:
                       description: >-
                         The pod this Toleration is attached to tolerates any taint that matches the
@@ -3609,7 +3609,7 @@ spec:
                     additionalProperties:
                       maxLength: 1024
                       type: string
-                    description: "Annotations in addition to those for credentials.mode. Default: none. Change: live."
+                    description: "Annotations in addition to the ones that credentials.mode requires. Default: none. Change: live."
                     maxProperties: 32
                     type: object
                   create:
@@ -3837,14 +3837,14 @@ spec:
                     x-kubernetes-list-type: map
                   scrape:
                     default: Auto
-                    description: "Whether Prometheus operator's PodMonitor lets Prometheus scrape them; Auto: if the kind is served, the metrics are generated and remoteWrite is empty. Several tenants need auth.access for it; their series have the label tenant. Default: Auto. Change: live."
+                    description: "Whether Prometheus operator's PodMonitor lets Prometheus scrape them; Auto: if its CRD is installed, the metrics are generated and remoteWrite is empty. Several tenants need auth.access for it; their series have the label tenant. Default: Auto. Change: live."
                     enum:
                     - Auto
                     - Always
                     - Never
                     type: string
                   tenantLabel:
-                    description: "Label that names the tenant in the series of remoteWrite. Empty: there is none, and only X-Scope-OrgID tells tenants apart. Default: tenant with auth.mode Header. Change: live."
+                    description: "Label that names the tenant in the series of remoteWrite. If it is empty, there is no label, and only X-Scope-OrgID identifies the tenant. Default: tenant with auth.mode Header. Change: live."
                     maxLength: 63
                     pattern: ^([a-zA-Z][a-zA-Z0-9_]*)?$
                     type: string
@@ -4389,16 +4389,16 @@ spec:
               reason: FieldValueForbidden
               rule: "(has(self.persistence) && has(self.persistence.accessModes) ? self.persistence.accessModes : ['ReadWriteOnce']) == (has(oldSelf.persistence) && has(oldSelf.persistence.accessModes) ? oldSelf.persistence.accessModes : ['ReadWriteOnce'])"
             - fieldPath: .auth.access.mode
-              message: "omitting Required would admit every sender, and could be a mistake: write ProtectReads for that"
+              message: "omitting Required would admit every sender, and could be a mistake: if you intend that, set ProtectReads"
               reason: FieldValueForbidden
               rule: "(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.mode) ? oldSelf.auth.access.mode : '') != 'Required' || (has(self.auth) && has(self.auth.access) && has(self.auth.access.mode) ? self.auth.access.mode : '') != ''"
             - fieldPath: .auth.access.mode
-              message: "must be written with auth.mode Header: Required, or ProtectReads to let any client send spans for any tenant"
+              message: "must be set with auth.mode Header: use Required, or ProtectReads to let any client send spans for any tenant"
               optionalOldSelf: true
               reason: FieldValueRequired
               rule: "!((has(self.auth) && has(self.auth.mode) ? self.auth.mode : 'None') == 'Header' && (has(self.auth) && has(self.auth.access) && has(self.auth.access.mode) ? self.auth.access.mode : '') == '') || (oldSelf.hasValue() && (has(oldSelf.value().auth) && has(oldSelf.value().auth.mode) ? oldSelf.value().auth.mode : 'None') == 'Header' && (has(oldSelf.value().auth) && has(oldSelf.value().auth.access) && has(oldSelf.value().auth.access.mode) ? oldSelf.value().auth.access.mode : '') == '')"
             - fieldPath: .auth.access.mode
-              message: "must be written where exposure leads to the nodes from outside: Required, or ProtectReads to let anybody send spans"
+              message: "must be set if exposure makes the nodes reachable from outside: use Required, or ProtectReads to let anybody send spans"
               optionalOldSelf: true
               reason: FieldValueRequired
               rule: "!(((has(self.exposure) && has(self.exposure.service) && has(self.exposure.service.type) ? self.exposure.service.type : 'ClusterIP') != 'ClusterIP' || (has(self.exposure) && has(self.exposure.ingress) && has(self.exposure.ingress.enabled) ? self.exposure.ingress.enabled : false) || (has(self.exposure) && has(self.exposure.gateway) && has(self.exposure.gateway.enabled) ? self.exposure.gateway.enabled : false) || (has(self.exposure) && has(self.exposure.route) && has(self.exposure.route.enabled) ? self.exposure.route.enabled : false)) && (has(self.auth) && has(self.auth.access) && has(self.auth.access.mode) ? self.auth.access.mode : '') == '') || (oldSelf.hasValue() && ((has(oldSelf.value().exposure) && has(oldSelf.value().exposure.service) && has(oldSelf.value().exposure.service.type) ? oldSelf.value().exposure.service.type : 'ClusterIP') != 'ClusterIP' || (has(oldSelf.value().exposure) && has(oldSelf.value().exposure.ingress) && has(oldSelf.value().exposure.ingress.enabled) ? oldSelf.value().exposure.ingress.enabled : false) || (has(oldSelf.value().exposure) && has(oldSelf.value().exposure.gateway) && has(oldSelf.value().exposure.gateway.enabled) ? oldSelf.value().exposure.gateway.enabled : false) || (has(oldSelf.value().exposure) && has(oldSelf.value().exposure.route) && has(oldSelf.value().exposure.route.enabled) ? oldSelf.value().exposure.route.enabled : false)) && (has(oldSelf.value().auth) && has(oldSelf.value().auth.access) && has(oldSelf.value().auth.access.mode) ? oldSelf.value().auth.access.mode : '') == '')"
@@ -4475,43 +4475,43 @@ spec:
               reason: FieldValueInvalid
               rule: "(has(self.scanners) && has(self.scanners.credentials) && has(self.scanners.credentials.mode) ? self.scanners.credentials.mode : 'Static') != 'PodIdentity' || self.storage.type == 'S3'"
             - fieldPath: .limits.redact
-              message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
+              message: "omitting the rules would store secrets, and could be a mistake: set redact: [] to remove them"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.limits) && has(self.limits.redact)) || !(has(oldSelf.limits) &&
                 has(oldSelf.limits.redact) && size(oldSelf.limits.redact) > 0)
             - fieldPath: .retention.erase
-              message: "omitting the rules would end their erasure, and could be a mistake: write erase: [] to remove them"
+              message: "omitting the rules would end their erasure, and could be a mistake: set erase: [] to remove them"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.retention) && has(self.retention.erase)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.erase) && size(oldSelf.retention.erase) > 0)
             - fieldPath: .retention.keep
-              message: "omitting the rules could delete their traces, and could be a mistake: write keep: [] to remove them"
+              message: "omitting the rules could delete their traces, and could be a mistake: set keep: [] to remove them"
               reason: FieldValueForbidden
               rule: "(has(self.retention) && has(self.retention.keep)) || !(has(oldSelf.retention) && has(oldSelf.retention.keep) && size(oldSelf.retention.keep) > 0 && (has(self.retention) && has(self.retention.thinAfter) || (has(self.auth) && has(self.auth.mode) ? self.auth.mode : 'None') == 'Header'))"
             - fieldPath: .retention.keepPercent
-              message: "omitting it could delete the sampled traces, and could be a mistake: write keepPercent: 0 for that"
+              message: "omitting it could delete the sampled traces, and could be a mistake: if you intend that, set keepPercent: 0"
               reason: FieldValueForbidden
               rule: "(has(self.retention) && has(self.retention.keepPercent)) || !(has(oldSelf.retention) && has(oldSelf.retention.keepPercent) && double(oldSelf.retention.keepPercent) > 0.0 && (has(self.retention) && has(self.retention.thinAfter) || (has(self.auth) && has(self.auth.mode) ? self.auth.mode : 'None') == 'Header'))"
             - fieldPath: .auth.access.grants
-              message: "omitting the grants would end their views, and could be a mistake: write grants: [] to remove them"
+              message: "omitting the grants would end their views, and could be a mistake: set grants: [] to remove them"
               reason: FieldValueForbidden
               rule: "(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants)) || !(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants) && oldSelf.auth.access.grants.exists(grant, has(grant.spans) || (has(grant.hide) ? size(grant.hide) : 0) > 0))"
             - fieldPath: .auth.access.grants
-              message: "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans"
+              message: "a grant would lose spans or hide, which could be a mistake: set hide: [] to hide nothing, and rename a grant to show all spans"
               reason: FieldValueForbidden
               rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants) && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants)) || (oldSelf.auth.access.grants.all(old, self.auth.access.grants.all(grant, grant.name != old.name || ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0)))))"
             - fieldPath: .auth.access.grants
-              message: "a grant would fix fewer attributes of resource, which could be a mistake: rename the grant for that"
+              message: "a grant would fix fewer attributes of resource, which could be a mistake: if you intend that, rename the grant"
               reason: FieldValueForbidden
               rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants) && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants)) || (oldSelf.auth.access.grants.all(old, self.auth.access.grants.all(grant, grant.name != old.name || ((has(grant.resource) ? size(grant.resource) : 0) >= (has(old.resource) ? size(old.resource) : 0)))))"
             - fieldPath: .auth.access.grants
-              message: "a grant's jwt would lose its subject or a claim, which could be a mistake: rename the grant for that"
+              message: "a grant's jwt would lose its subject or a claim, which could be a mistake: if you intend that, rename the grant"
               reason: FieldValueForbidden
               rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants) && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants)) || (oldSelf.auth.access.grants.all(old, self.auth.access.grants.all(grant, grant.name != old.name || (!has(grant.jwt) || !has(old.jwt) || (has(grant.jwt.subject) ? 1 : 0) + (has(grant.jwt.claims) ? size(grant.jwt.claims) : 0) >= (has(old.jwt.subject) ? 1 : 0) + (has(old.jwt.claims) ? size(old.jwt.claims) : 0)))))"
             - fieldPath: .retention.default
-              message: "omitting it would shorten the retention, and could be a mistake: write default: 14d for that"
+              message: "omitting it would shorten the retention, and could be a mistake: if you intend that, set default: 14d"
               reason: FieldValueForbidden
               rule: >-
                 (has(self.retention) && has(self.retention.default)) ||
@@ -4523,18 +4523,18 @@ spec:
                 oldSelf.retention.default.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' +
                 oldSelf.retention.default.find('[0-9]+s').find('[0-9]+')) * 1) > 14 * 86400)
             - fieldPath: .auth
-              message: "omitting it would merge the tenants, and could be a mistake: write auth.mode: None for that"
+              message: "omitting it would merge the tenants, and could be a mistake: if you intend that, set auth.mode: None"
               reason: FieldValueForbidden
               rule: "(has(self.auth)) || !(has(oldSelf.auth) && (has(oldSelf.auth) && has(oldSelf.auth.mode) ? oldSelf.auth.mode : 'None') == 'Header')"
             - fieldPath: .auth.tenancy.namespaceSelector
-              message: "would lose a requirement and select more namespaces, which could be a mistake: replace it with the expression {key: kubernetes.io/metadata.name, operator: Exists} for that"
+              message: "would lose a requirement and select more namespaces, which could be a mistake: if you intend that, replace it with the expression {key: kubernetes.io/metadata.name, operator: Exists}"
               reason: FieldValueForbidden
               rule: "!(has(self.auth) && has(self.auth.tenancy) && has(self.auth.tenancy.namespaceSelector) && has(oldSelf.auth) && has(oldSelf.auth.tenancy) && has(oldSelf.auth.tenancy.namespaceSelector)) || ((has(self.auth.tenancy.namespaceSelector.matchLabels) ? size(self.auth.tenancy.namespaceSelector.matchLabels) : 0) + (has(self.auth.tenancy.namespaceSelector.matchExpressions) ? size(self.auth.tenancy.namespaceSelector.matchExpressions) : 0) >= (has(oldSelf.auth.tenancy.namespaceSelector.matchLabels) ? size(oldSelf.auth.tenancy.namespaceSelector.matchLabels) : 0) + (has(oldSelf.auth.tenancy.namespaceSelector.matchExpressions) ? size(oldSelf.auth.tenancy.namespaceSelector.matchExpressions.filter(one, one.key != 'kubernetes.io/metadata.name' || one.operator != 'Exists')) : 0))"
             - fieldPath: .auth.access.senderNamespaceSelector
-              message: "would lose a requirement and select more namespaces, which could be a mistake: replace it with the expression {key: kubernetes.io/metadata.name, operator: Exists} for that"
+              message: "would lose a requirement and select more namespaces, which could be a mistake: if you intend that, replace it with the expression {key: kubernetes.io/metadata.name, operator: Exists}"
               reason: FieldValueForbidden
               rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.senderNamespaceSelector) && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.senderNamespaceSelector)) || ((has(self.auth.access.senderNamespaceSelector.matchLabels) ? size(self.auth.access.senderNamespaceSelector.matchLabels) : 0) + (has(self.auth.access.senderNamespaceSelector.matchExpressions) ? size(self.auth.access.senderNamespaceSelector.matchExpressions) : 0) >= (has(oldSelf.auth.access.senderNamespaceSelector.matchLabels) ? size(oldSelf.auth.access.senderNamespaceSelector.matchLabels) : 0) + (has(oldSelf.auth.access.senderNamespaceSelector.matchExpressions) ? size(oldSelf.auth.access.senderNamespaceSelector.matchExpressions.filter(one, one.key != 'kubernetes.io/metadata.name' || one.operator != 'Exists')) : 0))"
-            - message: "auth or limits or retention has no value: write one, or remove the key"
+            - message: "auth or limits or retention has no value: set one, or remove the key"
               rule: >-
                 size(dyn(self)) == size([has(self.auth), has(self.autoscaling),
                 has(self.backup), has(self.clientTls), has(self.commonMetadata), has(self.config),
@@ -5081,7 +5081,7 @@ spec:
                       format: int64
                       type: integer
                     zone:
-                      description: "Its zone: that of topology.zones, or else that of its machine."
+                      description: "The node's zone: the one it has in topology.zones, or else its machine's zone."
                       maxLength: 1024
                       type: string
                   required:
@@ -5470,7 +5470,7 @@ spec:
                     format: date-time
                     type: string
                   usedBytes:
-                    description: "Bytes under the prefix: those of usage, and those that wait for their deletion."
+                    description: "Bytes under the prefix: usage.storedBytes, plus the objects that wait for deletion."
                     format: int64
                     type: integer
                 type: object

@@ -335,7 +335,7 @@ async fn download(settings: &IssuerSettings) -> Result<Vec<u8>, String> {
             let url = document.own_url(&document.jwks_uri);
             url.ok_or_else(|| {
                 format!(
-                    "its keys are on another host: write jwks_url, {}",
+                    "its keys are on another host: set jwks_url, {}",
                     quoted(&document.jwks_uri)
                 )
             })?
@@ -369,7 +369,7 @@ pub(super) async fn discover(http: &Client, issuer: &str) -> Result<Discovery, S
     let found: Discovery =
         serde_json::from_slice(&json).map_err(|_| "its discovery document cannot be read".to_owned())?;
     if found.issuer != issuer {
-        return Err(format!("its discovery document is that of {}", quoted(&found.issuer)));
+        return Err(format!("its discovery document belongs to {}", quoted(&found.issuer)));
     }
     Ok(found)
 }

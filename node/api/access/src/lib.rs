@@ -58,7 +58,7 @@ use telemetry::notice::Notices;
 
 const NOTICE: &str = "access";
 const LOCKED: &str = "this store has required tokens, and the node's settings have no section `access`, so no request is served: \
-    write that section again, or `access: {mode: open}` to open the store";
+    restore that section, or set `access: {mode: open}` to open the store";
 const ALLOWED: &str = "allowed";
 const REFUSED: &str = "refused";
 const WOULD_REFUSE: &str = "would_refuse";
@@ -193,7 +193,7 @@ impl Access {
             (Some(new), Some(previous)) if *new == previous.settings => return Ok(false),
             (None, Some(previous)) if previous.settings.mode != AccessMode::Open => {
                 return Err(
-                    "the settings have lost the section `access`: to open this node, write `access: {mode: open}`",
+                    "the settings have lost the section `access`: to open this node, set `access: {mode: open}`",
                 );
             }
             (None, Some(_)) => self.policy.store(None),

@@ -200,7 +200,7 @@ async fn find_endpoints(issuer: &IssuerSettings, settings: &SignInSettings) -> R
     };
     let token = token.ok_or_else(|| {
         let found = quoted(&document.token_endpoint);
-        format!("its token endpoint is on another host: write sign_in.token_url, {found}")
+        format!("its token endpoint is on another host: set sign_in.token_url, {found}")
     })?;
     Ok(Endpoints {
         authorization,

@@ -27,7 +27,7 @@ section! {
         suspended: bool = false,
         /// How long a snapshot is kept after the next was made. An erasure takes this much longer.
         retention: Period = Period::days(1),
-        /// The runs together read both copies of every object once in this time, and replace a damaged one. Absent: 7 days.
+        /// How often every object is verified in both buckets. Backup runs replace a damaged copy. Absent: 7 days.
         #[serde(skip_serializing_if = "Option::is_none")]
         verify_period: Option<Period> = None,
         /// The snapshot with which a new cluster begins: `latest`, a name of `vivace backup --list`, or `automatic`, which is

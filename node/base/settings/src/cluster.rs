@@ -18,15 +18,15 @@ const JOIN_MAX: usize = 64;
 section! {
     /// Clustering. The same file may serve all nodes: per-node values come by flag or environment.
     pub struct ClusterSettings {
-        /// Peer addresses (`host:port`) of cluster members, which a node with an empty disk tries in turn. Empty: such a node
-        /// bootstraps a new cluster. The node's own address may be among them.
+        /// Peer addresses (`host:port`) of cluster members, which a node with an empty disk tries in turn. If the list
+        /// is empty, a node with an empty disk bootstraps a new cluster. The node's own address may be among them.
         join: Vec<String> = Vec::new(),
         /// The name of the one node that bootstraps the cluster, among nodes that share the same `join` addresses. If the bucket
         /// already belongs to a cluster, that node joins like the others. Absent: a node with addresses only joins.
         #[serde(skip_serializing_if = "Option::is_none")]
         founder: Option<String> = None,
-        /// For when all disks of the bucket's cluster are lost: a founder with an empty disk rebuilds the cluster from the
-        /// bucket, unless a member answers at a `join` address. Ignored unless the disk is empty.
+        /// Set this if all disks of the cluster are lost. A founder with an empty disk then rebuilds the cluster from
+        /// the bucket, unless a member answers at a `join` address. Ignored unless the disk is empty.
         rebuild: bool = false,
         /// With `rebuild`: ignore the catalog checkpoint in the bucket, if it is damaged or gone. Spans of blocks that were
         /// merged shortly before the loss are counted twice.
@@ -118,7 +118,7 @@ impl ClusterSettings {
         if let Some(source) = self.restore_from.as_ref().filter(|source| !is_prefix(source)) {
             problems.add(
                 "restore_from",
-                format!("{source:?} is not a valid prefix: write it like storage.prefix"),
+                format!("{source:?} is not a valid prefix: use the same form as in storage.prefix"),
             );
         }
         match peer {

@@ -11,9 +11,9 @@ pub(crate) fn explained(field: &str, message: &str) -> String {
     } else if message.starts_with("unknown field") {
         for_unknown_field(field)
     } else if message.starts_with("invalid socket address") {
-        Some("write an IP address and a port, such as 0.0.0.0:3200")
+        Some("use an IP address and a port, such as 0.0.0.0:3200")
     } else if message.starts_with("expected sequence start") {
-        Some("write a list, such as [a, b]")
+        Some("use a list, such as [a, b]")
     } else if message.starts_with("expected string scalar") {
         Some("put the value in single quotes, as in '{ status = error }'")
     } else {
@@ -29,8 +29,8 @@ pub(crate) fn explained(field: &str, message: &str) -> String {
 fn for_value_of_section(field: &str) -> &'static str {
     match field {
         "retention" => RETENTION,
-        "storage" => "write storage: {type: S3, s3: {bucket: NAME}}",
-        "log" => "write log: {level: debug}",
+        "storage" => "set storage: {type: S3, s3: {bucket: NAME}}",
+        "log" => "set log: {level: debug}",
         "memory" => "to limit a node's memory, limit its container or its systemd unit",
         _ => "docs/reference/settings.md lists them",
     }
@@ -57,7 +57,7 @@ mod tests {
             ("retention: 30d", "limits.defaults.retention: 30d"),
             ("limits: {retention: 30d}", "limits.defaults.retention: 30d"),
             ("listen: {http: 3200}", "0.0.0.0:3200"),
-            ("cluster: {join: node1}", "write a list"),
+            ("cluster: {join: node1}", "use a list"),
             ("limits: {defaults: {keep: [{ status = error }]}}", "single quotes"),
             ("limits: {delete_tenants: [shop]}", "and the current time"),
             ("limits: {delete_tenants: {shop: true}}", "and the current time"),

@@ -36,7 +36,7 @@ section! {
         /// The address of the web UI, for the links in notifications. Absent: `localhost`, with the port of `listen.http`.
         #[serde(skip_serializing_if = "Option::is_none")]
         external_url: Option<String> = None,
-        /// Each receiver that matches an incident is told when it opens and when it ends.
+        /// Each receiver that matches an incident is notified when it opens and when it ends.
         receivers: Vec<NotificationReceiver> = Vec::new(),
         /// The tenants' choices among the receivers with `opt_in`, by tenant id. Reloaded while the node runs.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -72,7 +72,7 @@ section! {
         /// Further headers with the files that hold their values.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         header_files: BTreeMap<String, PathBuf> = BTreeMap::new(),
-        /// A PEM file with the CAs that are trusted. Absent: those of the system.
+        /// A PEM file with the CAs that are trusted. Absent: the system's CAs.
         #[serde(skip_serializing_if = "Option::is_none")]
         ca_file: Option<PathBuf> = None,
         /// A PEM file with a client certificate. Needs `key_file` too.
@@ -87,7 +87,7 @@ section! {
         /// Subscribed topics: `incidents`; `errors` that are new, have regressed or came with a release; and `missing_spans`, for
         /// services that have stopped sending spans.
         topics: Vec<Topic> = vec![Topic::Incidents],
-        /// Only incidents of these tenants. Empty: of all.
+        /// Only incidents of these tenants. Empty: all tenants.
         tenants: Vec<String> = Vec::new(),
         /// Whether a tenant also has to choose this receiver, in `incidents.tenants`.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -96,7 +96,7 @@ section! {
         environments: Vec<String> = Vec::new(),
         /// Only incidents whose root cause or affected services are in these namespaces; `*` stands for any text. Empty: in any.
         namespaces: Vec<String> = Vec::new(),
-        /// Only incidents that lie in these services or affect them; `*` stands for any text. Empty: any.
+        /// Only incidents that begin in these services or affect them; `*` stands for any text. Empty: any.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         services: Vec<String> = Vec::new(),
     }
@@ -155,7 +155,7 @@ impl NotificationReceiver {
         problems.required("name", &self.name);
         problems.required("url_file", &self.url_file);
         if self.url_file.to_string_lossy().contains("://") {
-            problems.add("url_file", "must be the path of a file: write the URL into that file");
+            problems.add("url_file", "must be the path of a file: put the URL into that file");
         }
         if self.topics.is_empty() {
             problems.add(
@@ -228,7 +228,7 @@ impl IncidentSettings {
             problems.at(format!("incidents.receivers[{at}]"), |problems| {
                 receiver.check(problems);
                 if self.receivers[..at].iter().any(|earlier| earlier.name == receiver.name) {
-                    problems.add("name", "is that of an earlier receiver");
+                    problems.add("name", "is already used by an earlier receiver");
                 }
             });
         }

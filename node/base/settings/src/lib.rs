@@ -130,7 +130,7 @@ section! {
         /// Links from the web UI to other tools.
         #[serde(skip_serializing_if = "links::LinkSettings::is_default")]
         links: links::LinkSettings = links::LinkSettings::default(),
-        /// Memory budgets. An absent one is a share of the available memory: [`memory::Budgets`].
+        /// Memory budgets. An absent one is a share of the available memory, as the manual's page on sizing shows.
         memory: MemorySettings = MemorySettings::default(),
         /// Log lines.
         log: LogSettings = LogSettings::default(),

@@ -10,8 +10,8 @@ use crate::section::section;
 section! {
     /// When live spans become a block.
     pub struct FlushSettings {
-        /// Compressed log bytes of a shard that are not in a block yet. 16 MiB are about 260,000 spans and 50 MB of memory; small
-        /// cuts cost little, because their blocks are merged later and memory is used again while it is still warm.
+        /// Compressed log bytes of a shard that are not in a block yet. 16 MiB are about 260,000 spans and 50 MB of
+        /// memory. Small flushes cost little, because their blocks are merged later and the memory is reused sooner.
         tail_bytes: ByteSize = ByteSize::mib(16),
         /// Age of the oldest span that is not in a block yet.
         tail_age: Period = Period::minutes(2),
@@ -36,7 +36,7 @@ section! {
         enabled: bool = true,
         /// Merges, indexes and rewrites that run at once on a node. Fewer run if memory is short and `job_memory` is absent.
         jobs_max: u32 = 2,
-        /// Memory of one merge. Absent: a share of the memory that the process may have ([`crate::memory`]).
+        /// Memory of one merge. Absent: a share of the memory that the process may have.
         #[serde(skip_serializing_if = "Option::is_none")]
         job_memory: Option<ByteSize> = None,
         /// Spans in a row group of a block that is clustered by service; a merge clusters from eight times as many. With fewer, a
@@ -48,8 +48,8 @@ section! {
         input_blocks_max: u32 = 100,
         /// Size of an object that is not merged further.
         block_bytes_max: ByteSize = ByteSize::gib(1),
-        /// Blocks are merged with neighbours in time: those that end in the same window. It is at least this long, and
-        /// longer for tenants that send little, up to a seventh of the time that they keep their spans.
+        /// Blocks are merged with neighbours in time, which are the blocks that end in the same window. It is at least
+        /// this long, and longer for tenants that send little, up to a seventh of the time that they keep their spans.
         window: Period = Period::hours(1),
         /// How often the node checks for blocks to merge.
         interval: Period = Period::secs(30),
@@ -59,7 +59,7 @@ section! {
 section! {
     /// Deletion, and its safeguards.
     pub struct RetentionSettings {
-        /// Time between leaving the catalog and being deleted from the object store; longer than the longest query.
+        /// How long a replaced or expired block stays in the object store. It must be longer than the longest query.
         /// A value below 1h acts as 1h, and `/status` says so.
         delete_grace: Period = Period::hours(1),
         /// How often the node checks for expired blocks.

@@ -45,9 +45,9 @@ named! { Oversize { Truncate = "truncate", Reject = "reject", } }
 limits! {
     /// Limits of one tenant. Zero is refused where it would switch a protection off.
     pub struct Limits, LimitsPatch {
-        /// Rate limit: decompressed OTLP bytes per second that the cluster accepts on average; above it 429 with
-        /// `Retry-After`. Each active node enforces an equal part, so clients should spread their load. Absent: 30 MB with
-        /// multitenancy; otherwise unlimited, since there is no other tenant to protect.
+        /// Rate limit: decompressed OTLP bytes per second that the cluster accepts on average. Further requests get 429
+        /// with `Retry-After`. Each active node enforces an equal part, so clients should spread their load. Absent: 30
+        /// MB with multitenancy; otherwise unlimited, since there is no other tenant to protect.
         ingest_rate: Option<ByteSize> = None,
         /// Decompressed OTLP bytes that may arrive at once above the rate, at each node, if a rate applies. A larger single
         /// request is refused permanently, so the default equals the largest accepted request.
@@ -56,7 +56,7 @@ limits! {
         /// half of it on, attribute values are cut to 2 KiB.
         /// Repeated messages of LLM calls count once, unless the limit is below its default.
         trace_bytes_max: ByteSize = ByteSize::mb(10),
-        /// Spans one trace may hold in the live window before further ones are refused.
+        /// Spans of one trace that a node holds in memory before it refuses further ones.
         trace_spans_max: u32 = 50_000,
         /// Traces that may be live at once in one shard.
         live_traces_max: u32 = 100_000,
@@ -67,7 +67,7 @@ limits! {
         attribute_key_bytes_max: ByteSize = ByteSize(256),
         /// Whether to truncate or reject attributes that exceed the two sizes above.
         attribute_oversize: Oversize = Oversize::Truncate,
-        /// Attributes of one span, event, link, scope or resource. Those with numbered keys are dropped first.
+        /// Attributes of one span, event, link, scope or resource. Attributes with numbered keys are dropped first.
         attributes_max: u32 = 10_000,
         /// Events of one span.
         events_max: u32 = 1_000,
@@ -83,8 +83,8 @@ limits! {
         retention: Period = Period::days(14),
         /// Size budget: bytes of blocks and indexes beyond which the tenant's oldest blocks are deleted. Absent: none.
         retention_bytes_max: Option<ByteSize> = None => #[serde(skip_serializing_if = "is_unset")],
-        /// Age after which only the traces of `keep` and `keep_percent` stay. Absent, not below `retention`, or without
-        /// either of the two: all stay.
+        /// Age after which only the traces of `keep` and `keep_percent` stay. All traces stay if this is absent or not
+        /// below `retention`, or if neither `keep` nor `keep_percent` is set.
         thin_after: Option<Period> = None => #[serde(skip_serializing_if = "is_unset")],
         /// TraceQL searches; a trace that one of them finds stays whole after `thin_after`. A tenant's list replaces the
         /// default one, but lines that name one trace always add to the other list.
@@ -100,26 +100,28 @@ limits! {
         /// Corrections of what counts as a request, a call or a failure: `rules`, and the lists `health_checks`, `not_health_checks`,
         /// `failure_codes` and `success_codes`. A tenant's section replaces the default one.
         classification: Classification = Classification::default() => #[serde(skip_serializing_if = "is_unset")],
-        /// Queries of this tenant that run at once on one node; more wait, then 429.
+        /// Queries of this tenant that run at once on one node. Further queries wait in a queue.
         queries_concurrent_max: u32 = 20,
-        /// Queries of this tenant that wait on one node before 429.
+        /// Queries of this tenant that may wait on one node. Further queries get 429.
         queries_queued_max: u32 = 2_000,
-        /// Time one query of this tenant may take, unless the timeout of its kind is shorter; then 504.
+        /// Time one query of this tenant may take, unless the timeout of its kind is shorter. A query that takes longer
+        /// gets 504.
         query_time_max: Period = Period::minutes(1),
-        /// Bytes of blocks one query may read, for each node; above it 422. Absent: 1 GiB for each minute of the query's time limit
-        /// and each core of the nodes and scanners, and at least 2 GiB for each node.
+        /// Bytes of blocks one query may read, for each node. A query that needs more gets 422. Absent: 1 GiB for each
+        /// minute of the query's time limit and each core of the nodes and scanners, and at least 2 GiB for each node.
         query_bytes_max: Option<ByteSize> = None => #[serde(skip_serializing_if = "is_unset")],
-        /// Spans one query may scan, for each node; above it 422. A span counts once for every filter that it goes through.
-        /// Absent: a billion for each such minute and core, and at least two billion for each node.
+        /// Spans one query may scan, for each node. A query that needs more gets 422. A span counts once for every
+        /// filter that it goes through. Absent: a billion for each minute of the query's time limit and each core, and
+        /// at least two billion for each node.
         query_spans_max: Option<u64> = None => #[serde(skip_serializing_if = "is_unset")],
         /// Steps that structural operators may take in one trace, about one for each span and operator; a trace that takes more
         /// is left out, and the answer says so.
         query_join_steps_max: u32 = 10_000_000,
-        /// Samples one metrics query may compute, before `topk()` and the like; above it 422.
+        /// Samples one metrics query may compute, before `topk()` and the like. A query that needs more gets 422.
         query_samples_max: u32 = 20_000_000,
-        /// Bytes of memory one query may hold at once; above it 422.
+        /// Bytes of memory one query may hold at once. A query that needs more gets 422.
         query_memory_max: ByteSize = ByteSize::mib(256),
-        /// Bytes of memory all queries of this tenant may hold at once on one node; above it 422.
+        /// Bytes of memory all queries of this tenant may hold at once on one node. A query that does not fit gets 422.
         queries_memory_max: ByteSize = ByteSize::mib(384),
         /// Write trace ids in search answers as Tempo does, without leading zeros, instead of with all 32 digits.
         trim_trace_ids: bool = false,

@@ -25,7 +25,7 @@ section! {
         metrics_datasource: Option<String> = None,
         /// The label in which the scraper of `/metrics/spans` names the tenant. Empty: there is none.
         scraped_tenant_label: String = String::new(),
-        /// Data sources by tenant id, instead of those above.
+        /// Data sources by tenant id, which replace the data sources that are set for all tenants.
         tenants: BTreeMap<String, TenantLinkSettings> = BTreeMap::new(),
         /// Further links, such as a pod's dashboard or a runbook.
         custom: Vec<CustomLink> = Vec::new(),
@@ -36,10 +36,10 @@ section! {
     /// One tenant's data sources.
     #[non_exhaustive]
     pub struct TenantLinkSettings {
-        /// Absent: that of all tenants.
+        /// Absent: the data source that is set for all tenants.
         #[serde(skip_serializing_if = "Option::is_none")]
         logs_datasource: Option<String> = None,
-        /// Absent: that of all tenants.
+        /// Absent: the data source that is set for all tenants.
         #[serde(skip_serializing_if = "Option::is_none")]
         metrics_datasource: Option<String> = None,
     }

@@ -29,7 +29,8 @@ section! {
         /// Other nodes. Absent: this node is standalone.
         #[serde(skip_serializing_if = "Option::is_none")]
         peer: Option<SocketAddr> = None,
-        /// The admin API: membership, drains, health. Beyond loopback it needs `peer` and `cluster.tls`. Absent: there is none.
+        /// The admin API: membership, drains, health. On an address other than localhost, it needs `peer` and
+        /// `cluster.tls`. Absent: the node has no admin port.
         #[serde(skip_serializing_if = "Option::is_none")]
         admin: Option<SocketAddr> = None,
         /// TLS on the three client ports above. Absent: plain text.
@@ -39,8 +40,8 @@ section! {
         connections_max: u32 = 4_096,
         /// Time a client may take to send its request head, and a TLS or HTTP/2 handshake.
         header_timeout: Period = Period::secs(10),
-        /// Age, give or take a quarter, after which a client is asked to reconnect, so that load reaches new nodes. 0s: never.
-        /// Absent: 30s in a cluster, never on a standalone node.
+        /// Age of a connection, varied by up to a quarter, after which its client is asked to reconnect, so that load
+        /// reaches new nodes. 0s: never. Absent: 30s in a cluster, never on a standalone node.
         #[serde(skip_serializing_if = "Option::is_none")]
         connection_age_max: Option<Period> = None,
         /// Requests in flight on one HTTP/2 connection.
@@ -55,11 +56,14 @@ section! {
         /// token. It always serves IP addresses and `localhost`, and refuses other names, so that no web page reaches it.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         allowed_hosts: Vec<String> = Vec::new(),
-        /// Bytes of a request as sent, compressed or not; above it, or above `request_bytes_max` where that is less, 413.
+        /// Bytes of a request as sent, compressed or not. A larger request gets 413, as does one that exceeds
+        /// `request_bytes_max`.
         request_wire_bytes_max: ByteSize = ByteSize::mib(64),
-        /// Bytes of a request after decompression; above it 413, found while inflating.
+        /// Bytes of a request after decompression. A larger request gets 413, as soon as decompression reaches the
+        /// limit.
         request_bytes_max: ByteSize = ByteSize::mib(64),
-        /// Inflated bytes per sent byte, checked after the first MiB; above it 413 (compression bomb).
+        /// Highest compression ratio of a request, checked after the first MiB. A higher ratio gets 413, which stops
+        /// compression bombs.
         inflate_ratio_max: u32 = 100,
         /// Bytes per second below which a body that is still arriving is aborted.
         body_rate_min: ByteSize = ByteSize::kib(1),
@@ -104,7 +108,8 @@ section! {
     pub struct TenancySettings {
         /// Read the tenant from the header `X-Scope-OrgID` and answer 401 without it. Off: the tenant is `single-tenant`.
         multitenancy_enabled: bool = false,
-        /// Accept spans of tenants that no setting names, up to `tenants_auto_max`. Off: those answer 403.
+        /// Accept spans of tenants that no setting names, up to `tenants_auto_max`. If this is false, their requests
+        /// get 403.
         tenants_auto: bool = true,
         /// Tenants that may be created by their first write; further ones answer 403.
         tenants_auto_max: u32 = 1_000,
@@ -191,7 +196,7 @@ impl ListenSettings {
         let unusable = entries.filter(|(_, name)| !is_host_name(name));
         Vec::from_iter(unusable.map(|(index, _)| Problem {
             field: format!("listen.allowed_hosts.{index}"),
-            message: "can never match: write one whole host name, such as traces.example, without a scheme, a port, a * or a \
+            message: "can never match: use one whole host name, such as traces.example, without a scheme, a port, a * or a \
                       leading dot"
                 .to_owned(),
         }))
@@ -219,7 +224,7 @@ pub(crate) fn check_origins(problems: &mut Problems, field: &str, patterns: &[St
     for (index, pattern) in patterns.iter().enumerate() {
         if !is_origin_pattern(pattern) {
             let message = format!(
-                "{pattern:?} is not an origin as browsers send it: write scheme://host or scheme://host:port without a \
+                "{pattern:?} is not an origin as browsers send it: use scheme://host or scheme://host:port without a \
                      path, with * for any characters"
             );
             problems.add(&format!("{field}.{index}"), message);

@@ -25,12 +25,12 @@ section! {
 
 section! {
     /// Memory budgets. Each counts the bytes held, not the allocator's usage. An absent budget is a share of the process's
-    /// memory limit: [`crate::memory`] has the table.
+    /// memory limit, as the manual's page on sizing shows.
     pub struct MemorySettings {
-        /// Live spans of all shards in their columnar form; above it 429.
+        /// Memory for the spans that are not in a block yet. When it is full, senders get 429.
         #[serde(skip_serializing_if = "Option::is_none")]
         heads: Option<ByteSize> = None,
-        /// Requests that are received but not answered, decompressed; above it 429.
+        /// Memory for the decompressed requests that are not answered yet. When it is full, senders get 429.
         #[serde(skip_serializing_if = "Option::is_none")]
         in_flight: Option<ByteSize> = None,
         /// The part of `in_flight` that one shard may hold.
@@ -85,7 +85,8 @@ section! {
     pub struct WalSettings {
         /// Size of one pre-written, recycled segment file.
         segment_bytes: ByteSize = ByteSize::mib(32),
-        /// Disk the log may take. Above 70 % of it heads are flushed early, above 85 % new spans are refused with 503.
+        /// Disk the log may take. Above 70 % of it, live spans are flushed early. Above 85 %, new spans are refused
+        /// with 503.
         quota_bytes: ByteSize = ByteSize::gib(8),
         /// How often the log is scrubbed, to find damage while its spans are still in memory. 0s: never.
         scrub_interval: Period = Period::secs(600),

@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(
             problems_of(&["shop.example".to_owned()]),
             [
-                "listen.allowed_origins.0: \"shop.example\" is not an origin as browsers send it: write scheme://host or \
+                "listen.allowed_origins.0: \"shop.example\" is not an origin as browsers send it: use scheme://host or \
                  scheme://host:port without a path, with * for any characters"
             ]
         );

@@ -27,7 +27,7 @@ pub enum QuantityError {
     #[error("{0:?} is not a quantity: expected digits and a unit, as in {1}")]
     Shape(String, &'static str),
     /// Digits without a unit.
-    #[error("{0:?} has no unit: write {1}")]
+    #[error("{0:?} has no unit: use {1}")]
     NoUnit(String, &'static str),
     /// An unknown unit.
     #[error("{0:?} has an unknown unit {1:?}: use one of {2}")]

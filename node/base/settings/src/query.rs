@@ -12,9 +12,10 @@ use crate::section::section;
 section! {
     /// Queries.
     pub struct QuerySettings {
-        /// Longest TraceQL text; above it 400. With the default, patterns that list values may bring it to 1 MiB.
+        /// Longest TraceQL text. A longer query gets 400. With the default, patterns that list values may bring it to 1
+        /// MiB.
         expression_bytes_max: ByteSize = ByteSize::kib(128),
-        /// Time one search may take; then 504.
+        /// Time one search may take. A search that takes longer gets 504.
         search_timeout: Period = Period::secs(30),
         /// Time one metrics query may take.
         metrics_timeout: Period = Period::minutes(1),
@@ -28,7 +29,7 @@ section! {
         search_limit: u32 = 20,
         /// `spss` of a search that names none, in spans per spanset.
         spans_per_spanset: u32 = 3,
-        /// Bytes of one answer; above it 422. The default does not apply to a trace by id.
+        /// Bytes of one answer. A query with a larger answer gets 422. The default does not apply to a trace by id.
         response_bytes_max: ByteSize = ByteSize::mib(50),
         /// Intervals of one metrics answer.
         metrics_intervals_max: u32 = 10_000,
@@ -50,7 +51,7 @@ section! {
         /// nor do pages loaded from the host that they call.
         mcp_origins: Vec<String> = Vec::new(),
         /// Searches and metrics queries that run for longer are distributed to the other nodes, each of which scans the blocks
-        /// that it has cached. A query that reads few row groups, such as those of one service, stays on its node.
+        /// that it has cached. A query that reads few row groups, for example for one service, stays on its node.
         share_after: Period = Period::millis(50),
         /// Queries that run at once on this node, across all tenants.
         concurrent_max: u32 = 64,

@@ -300,7 +300,7 @@ impl ReceiverSettings {
         if let Some(jaeger) = &self.jaeger {
             let udp = jaeger.udp_compact.or(jaeger.udp_binary);
             if udp.or(jaeger.grpc).or(jaeger.http).or(jaeger.sampling.http).is_none() {
-                problems.add("jaeger", "names no port: write for example {grpc: 14250, http: 14268}");
+                problems.add("jaeger", "names no port: set for example {grpc: 14250, http: 14268}");
             }
             let is_required = is_multitenant && udp.is_some();
             check_tenant(problems, "jaeger.tenant", jaeger.tenant.as_deref(), is_required);
@@ -308,7 +308,7 @@ impl ReceiverSettings {
         }
         if let Some(xray) = &self.xray {
             if xray.udp.or(xray.tcp).is_none() {
-                problems.add("xray", "names no port: write for example {udp: 2000, tcp: 2000}");
+                problems.add("xray", "names no port: set for example {udp: 2000, tcp: 2000}");
             }
             check_tenant(problems, "xray.tenant", xray.tenant.as_deref(), is_multitenant);
             check_probability(problems, "xray.rate", xray.rate);

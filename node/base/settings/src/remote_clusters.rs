@@ -32,7 +32,7 @@ section! {
         /// The services of `single-tenant` that are called from another cluster.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         called_services: Vec<String> = Vec::new(),
-        /// The same two lists for other tenants, by tenant.
+        /// The lists `clusters` and `called_services` of other tenants, by tenant id.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         tenants: BTreeMap<String, TenantRemoteClusters> = BTreeMap::new(),
     }
@@ -61,7 +61,7 @@ section! {
         /// A file with a token that has the role `read` there. It is read for every request. Absent: the cluster is open.
         #[serde(skip_serializing_if = "Option::is_none")]
         token_file: Option<PathBuf> = None,
-        /// The certificate authorities of its certificate, in PEM. Absent: those of the system.
+        /// The certificate authorities of its certificate, in PEM. Absent: the system's CAs.
         #[serde(skip_serializing_if = "Option::is_none")]
         ca_file: Option<PathBuf> = None,
         /// The tenant to read there. Absent: the only tenant of the token.

@@ -65,7 +65,7 @@ impl NodeSettings {
             if self.storage.r#type == StorageType::Filesystem && folder.is_none() {
                 problems.add(
                     "type",
-                    "a scanner reads the nodes' object store: write their section storage, with a bucket or filesystem.path",
+                    "a scanner reads the nodes' object store: copy their section storage, with a bucket or filesystem.path",
                 );
             }
         });

@@ -122,7 +122,7 @@ patch! {
         span_metrics: SpanMetricsPatch,
         service_graphs: ServiceGraphsPatch,
         host_info: HostInfoPatch,
-        /// Receivers of this tenant's metrics instead of those of all tenants.
+        /// Receivers of this tenant's metrics, which replace the receivers that are set for all tenants.
         remote_write: Vec<RemoteWriteSettings>,
     }
 }

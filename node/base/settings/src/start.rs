@@ -43,8 +43,8 @@ impl NodeSettings {
         (self.access.is_none() && !ports.is_empty()).then(|| Problem {
             field: "access".to_owned(),
             message: format!(
-                "is missing, and other machines can reach {}. To require tokens, write the section that `vivace token` prints. \
-                 To let every client read and write all spans, write `access: {{mode: open}}` or pass --open",
+                "is missing, and other machines can reach {}. To require tokens, add the section that `vivace token` prints. \
+                 To let every client read and write all spans, set `access: {{mode: open}}` or pass --open",
                 ports.join(", ")
             ),
         })
@@ -110,7 +110,7 @@ fn url_as_folder(field: &str, path: &str) -> Option<Problem> {
         field: field.to_owned(),
         message: format!(
             "is a URL, but a folder of this machine is expected. A node that has run with it has its data in the folder {folder} \
-             below its working directory: to go on using that, write {folder} here{omitted}. For a bucket, write type: S3 and \
+             below its working directory: to keep using that data, set {folder} here{omitted}. For a bucket, set type: S3 and \
              s3: {{bucket: NAME}}; storage.move_from moves a folder's blocks into it"
         ),
     })
@@ -178,7 +178,7 @@ mod tests {
         ] {
             let message = problems(path).remove(0).message;
             assert!(
-                message.contains(&format!("write {folder} here")) && !message.contains("hunter2"),
+                message.contains(&format!("set {folder} here")) && !message.contains("hunter2"),
                 "{message}"
             );
             assert_eq!(problems(folder), []);

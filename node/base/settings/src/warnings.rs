@@ -130,11 +130,11 @@ fn for_text(field: &str, text: &str) -> Option<&'static str> {
         .any(|ending| field.ends_with(ending));
     let is_path_with_variable = is_path && (text.starts_with('$') || text.contains("${"));
     if is_path_with_variable || VARIABLE.is_match(text) {
-        Some("environment variables are not expanded, so the text is used as it is written: write the value")
+        Some("environment variables are not expanded, so the text is used as it is written: set the value itself")
     } else if is_path && text.contains("://") {
         Some("is a path on this machine, and cannot be a URL")
     } else if is_path && (text == "~" || text.starts_with("~/")) {
-        Some("~ is not expanded, so this names a folder ~ in the working directory: write the whole path")
+        Some("~ is not expanded, so this names a folder ~ in the working directory: use the full path")
     } else {
         None
     }

@@ -23,7 +23,8 @@ const DEFAULT_URL: &str = "http://127.0.0.1:3300";
 
 #[derive(Debug, Clone, Args)]
 pub struct AdminArgs {
-    /// Address of the admin API; for status, members, shards and a single node's finalize, the query port will do
+    /// Address of the admin API; for status, members, shards and a single node's finalize, you can also use the query
+    /// port
     #[arg(long, env = "VIVACE_ADMIN_URL", default_value = DEFAULT_URL, value_name = "URL")]
     pub url: String,
     /// PEM: the certificate authority of the nodes [default: the file in VIVACE_CA_FILE]
@@ -53,29 +54,42 @@ pub enum Action {
     Drain {
         /// Id of the member, or its name
         node: String,
+        /// Whether the node will be restarted or removed
         #[arg(value_enum)]
         mode: Mode,
     },
     /// Cancel the drain of a node
-    Undrain { node: String },
+    Undrain {
+        /// Id of the member, or its name
+        node: String,
+    },
     /// Remove a drained node permanently
     Remove {
+        /// Id of the member, or its name
         node: String,
         /// The node's disk is permanently lost: restore its replicas from the other nodes
         #[arg(long)]
         lost: bool,
     },
     /// Transfer the ring's leadership to another voter
-    Transfer { to: String },
+    Transfer {
+        /// Id or name of the voter that becomes the leader
+        to: String,
+    },
     /// Take Raft snapshots, and purge the log that they cover
     Snapshot,
-    /// Reset the cluster's time to its nodes' clocks, after those were corrected
+    /// Reset the cluster's time to its nodes' clocks, after you have corrected them
     ResetClock,
     /// Raise the cluster's feature level; older releases cannot join afterwards
-    Finalize { format: u32 },
+    Finalize {
+        /// The feature level to enable, such as 5
+        format: u32,
+    },
     /// Give up the unflushed spans of a sealed generation: its nodes are lost, or most of their logs are damaged
     Abandon {
+        /// Number of the shard, from the notice on /status
         shard: u32,
+        /// Number of the generation, from the same notice
         generation: u64,
         /// Confirm that the intact spans of the damaged logs were recovered with `vivace salvage`
         #[arg(long)]

@@ -69,7 +69,7 @@ pub(super) struct Fetched {
 
 impl ApiClient {
     pub(super) fn new(url: &str, tenant: Option<String>, connect: &ConnectArgs) -> anyhow::Result<Self> {
-        anyhow::ensure!(url.contains("://"), "--url needs a scheme: write http://{url}");
+        anyhow::ensure!(url.contains("://"), "--url needs a scheme: use http://{url}");
         Ok(Self {
             client: connect.client(reqwest::Client::builder().gzip(true))?,
             url: url.trim_end_matches('/').to_owned(),

@@ -29,7 +29,7 @@ pub struct BackupArgs {
     /// Only read a snapshot and check every checksum: latest, or a name of --list
     #[arg(long, group = "mode", num_args = 0..=1, default_missing_value = LATEST, value_name = "SNAPSHOT")]
     verify: Option<SnapshotName>,
-    /// Make a snapshot, read every object of it, and copy again those that are damaged or archived
+    /// Make a snapshot, read every object of it, and copy damaged or archived objects again
     #[arg(long, group = "mode")]
     repair: bool,
     /// Accept that the cluster's bucket has lost data. The older snapshots then expire as usual

@@ -16,7 +16,7 @@ use crate::time_arg;
 pub struct ChangesArgs {
     /// Only the traces that this TraceQL search finds
     pub query: Option<String>,
-    /// Compare this much of the latest time with the time before it [default: find the moment in the last hour]
+    /// Compare this recent period, such as 5m, with the time before it [default: find the moment in the last hour]
     #[arg(long, conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age)]
     pub since: Option<Period>,
     /// Start of the window: RFC 3339, unix seconds, or an age such as 7d

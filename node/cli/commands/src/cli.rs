@@ -39,7 +39,7 @@ pub enum Command {
     Load(super::load::LoadArgs),
     /// Query a node for traces, spans or metrics, and print the answer.
     Query(super::query::QueryArgs),
-    /// Name the causes of what changed: in the last hour, or in a window.
+    /// Find the root causes of changes in the last hour, or in a time range that you give.
     Changes(super::changes::ChangesArgs),
     /// List the recorded incidents, or print the report of one.
     Incidents(super::incidents::IncidentsArgs),
@@ -105,7 +105,7 @@ pub struct ServeArgs {
     /// IP address of all three ports [default: 127.0.0.1]
     #[arg(long, env = "VIVACE_LISTEN", value_name = "IP")]
     pub listen: Option<IpAddr>,
-    /// Start beyond loopback without a section access: every client may read and write all spans
+    /// Listen on other addresses than localhost without an access section: every client may read and write all spans
     #[arg(long, env = "VIVACE_OPEN", value_parser = clap::builder::BoolishValueParser::new())]
     pub open: bool,
     /// Address of OTLP/gRPC [default: 127.0.0.1:4317]
@@ -178,7 +178,7 @@ impl ServeArgs {
         // A pipe cannot be read twice.
         let file = self.config.as_ref().filter(|path| path.is_file());
         if file.is_some_and(|path| settings::read_text(path).is_ok_and(|text| settings::access::is_emptied(&text))) {
-            eprintln!("access: has no value, so nothing is granted: write its grants, or access: {{mode: open}}");
+            eprintln!("access: has no value, so nothing is granted: add grants, or set access: {{mode: open}}");
             settings.access = Some(settings::AccessSettings::default());
         }
         let mut problems = problems(&settings)?;

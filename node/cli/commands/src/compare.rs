@@ -44,7 +44,7 @@ pub struct CompareArgs {
     /// Factor on calls or time that fails a rollout [default: 2]
     #[arg(long, value_name = "FACTOR")]
     pub times: Option<String>,
-    /// Findings that contain one of these texts are intended
+    /// Ignore the findings that contain one of these texts
     #[arg(long, value_name = "TEXT,...")]
     pub ignore: Option<String>,
     #[command(flatten)]

@@ -128,7 +128,7 @@ fn show_unfinished(
         None => Ok(()),
         Some(oldest) => writeln!(
             out,
-            "{} uploads are not finished, the oldest was begun at {}; those that a crash left are deleted after \
+            "{} uploads are not finished, the oldest was begun at {}; uploads that a crash has left are deleted after \
              retention.orphan_age, or by a lifecycle rule of the bucket",
             found.len(),
             instant(oldest)

@@ -20,10 +20,10 @@ pub struct IncidentsArgs {
     /// List only the incidents of this time before now [default: all]
     #[arg(long, conflicts_with = "id", value_name = "TIME", value_parser = time_arg::age)]
     since: Option<Period>,
-    /// List only the incidents that lie in this service or affect it
+    /// List only the incidents that begin in this service or affect it
     #[arg(long, conflicts_with = "id")]
     service: Option<String>,
-    /// Also list the changes that are too young to open an incident
+    /// Also list the changes that have not lasted long enough to open an incident
     #[arg(long, conflicts_with = "id")]
     pending: bool,
     #[command(flatten)]

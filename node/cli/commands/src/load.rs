@@ -29,7 +29,7 @@ use template::{Layout, Templates};
 #[derive(Debug, Clone, Args)]
 pub struct LoadArgs {
     /// Receiver to send to, host:port or https://host:port [default: 127.0.0.1:4317, or :4318 with --protocol http].
-    /// Several, with commas, take the connections in turn
+    /// Separate several receivers with commas to spread the connections over them
     #[arg(long, value_name = "HOST:PORT")]
     pub endpoint: Option<String>,
     /// OTLP over gRPC, or OTLP over HTTP/1.1 with protobuf

@@ -34,7 +34,10 @@ enum Action {
     },
     /// Print the `keep` rule that preserves a trace beyond thin_after. If keep has only such rules, also set keep_percent: 0, or
     /// all traces stay
-    Keep { trace_id: String },
+    Keep {
+        /// Id of the trace to keep
+        trace_id: String,
+    },
 }
 
 /// Runs the command and prints its result on `out`.

@@ -45,7 +45,7 @@ pub struct SurveyArgs {
 
 #[derive(Debug, Clone, Subcommand)]
 pub enum ClassificationCommand {
-    /// Count recent requests and calls by the current rules and by those of a file; changes nothing
+    /// Count recent requests and calls under the current rules and under a file's rules; changes nothing
     Try {
         /// A node's settings, a TracingCluster or TracingTenant, or a file with the section classification alone
         file: PathBuf,

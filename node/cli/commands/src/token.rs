@@ -16,7 +16,7 @@ const RANDOM_CHARS: usize = 43;
 
 #[derive(Debug, Clone, Args)]
 pub struct TokenArgs {
-    /// Name of the grant, usually that of the client
+    /// Name of the grant, usually the client's name
     #[arg(long, default_value = "app")]
     pub name: String,
     /// Roles of the token, separated by commas

@@ -436,7 +436,7 @@ fn imply_retention(input: &mut Input, values: &Value, identity: Identity, charts
     let has_pods = |section: &str| values[section]["replicas"] != 0;
     if !deleters.iter().any(|(runs, section, _)| *runs && has_pods(section)) {
         input.unread.has_retention = true;
-        let outcome = Outcome::unsupported("no compactor or worker runs, so Tempo deletes nothing: write a retention");
+        let outcome = Outcome::unsupported("no compactor or worker runs, so Tempo deletes nothing: set a retention");
         let section = if has_compactors {
             "compactor"
         } else {

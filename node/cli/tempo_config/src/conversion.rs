@@ -11,7 +11,7 @@ use crate::filters;
 use crate::keys::Outcome;
 use crate::yaml::has_placeholder;
 
-pub(crate) const HAS_PLACEHOLDER: &str = "has a placeholder or a template: write the value into the output";
+pub(crate) const HAS_PLACEHOLDER: &str = "has a placeholder or a template: put the value into the output";
 pub(crate) const KEEPS_DEFAULT: &str = "Vivace's default applies, which is at least as high";
 
 /// Nanoseconds per unit. Go's durations end at hours; those of Prometheus, which overrides use, go on to years.

@@ -166,9 +166,9 @@ impl Translator {
     /// Where the user has to put the secret that [`secret_file`] names.
     pub(crate) fn secret_remark(&self, name: &str) -> String {
         match self.target {
-            Target::Settings => format!("write the value into {}", secret_file(name)),
+            Target::Settings => format!("put the value into {}", secret_file(name)),
             Target::Resources => format!(
-                "write the value into the key {name} of the Secret {}",
+                "put the value into the key {name} of the Secret {}",
                 crate::resources::SECRET
             ),
         }

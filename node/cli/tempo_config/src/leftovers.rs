@@ -100,7 +100,7 @@ const ROWS: &[Row] = &[
     row(Unnecessary, "HTTP and gRPC share one port, with Vivace's own limits",
         "server.{grpc_server_*,http_server_*_timeout,graceful_shutdown_timeout} \
          distributor.receivers.*.{include_metadata,keepalive}"),
-    row(Unnecessary, "Tempo reads only that of overrides.defaults", "tenants.*.ingestion.rate_strategy"),
+    row(Unnecessary, "Tempo reads this key only from overrides.defaults", "tenants.*.ingestion.rate_strategy"),
     row(Unnecessary, "Vivace reloads its settings, and has one form of them",
         "overrides.{per_tenant_override_period,enable_legacy_overrides}"),
     row(Unnecessary, "Vivace sends no usage reports", "usage_report"),

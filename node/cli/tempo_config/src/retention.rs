@@ -179,7 +179,7 @@ fn read(keys: &mut Keys, key: &str, setting: &str) -> Reading {
 }
 
 fn unreadable(keys: &mut Keys, key: &str, setting: &str) -> Period {
-    let remark = format!("no retention can be read from it, so {RETENTION_LONGEST} stands in: write the real one");
+    let remark = format!("no retention can be read from it, so {RETENTION_LONGEST} stands in: set the real retention");
     keys.judge(
         key,
         Outcome {

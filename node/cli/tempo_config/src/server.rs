@@ -172,7 +172,7 @@ fn replication(translator: &mut Translator) {
     ] {
         let outcome = match (translator.keys.value(key).and_then(whole_number), translator.target) {
             (Some(2..), Target::Settings) => {
-                Outcome::unsupported("the settings are those of one node: set cluster to add more")
+                Outcome::unsupported("the settings describe one node: set cluster to add more")
             }
             (Some(4..), Target::Resources) => {
                 Outcome::unsupported("set spec.replicationFactor, which is 3 with a bucket")

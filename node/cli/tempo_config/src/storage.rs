@@ -111,7 +111,7 @@ fn bucket(translator: &mut Translator, backend: &Backend, unread: Unread) {
     translator.draft.set("storage", storage);
 
     let setting = format!("storage.{}.{}", backend.name, backend.bucket_setting);
-    let unknown = format!("write the name of a bucket that Tempo does not use in place of {UNKNOWN_NAME}");
+    let unknown = format!("put the name of a bucket that Tempo does not use in place of {UNKNOWN_NAME}");
     let bucket_outcome = match (&bucket, prefix) {
         (Some(_), Some(_)) => Outcome::translated(&setting, ""),
         (Some(name), None) => {
@@ -257,7 +257,7 @@ fn unknown_endpoint(translator: &mut Translator, cause: &str) -> Outcome {
     translator
         .draft
         .set("storage.s3.endpoint", json!(format!("https://{UNKNOWN_NAME}.invalid")));
-    let remark = format!("{cause}: write the URL in place of {UNKNOWN_NAME}.invalid");
+    let remark = format!("{cause}: put the URL in place of {UNKNOWN_NAME}.invalid");
     Outcome {
         setting: "storage.s3.endpoint".to_owned(),
         ..Outcome::unsupported(&remark)
@@ -269,7 +269,7 @@ fn azure(translator: &mut Translator) {
     copy_text(translator, "azure", "storage_account_name", "account");
     if translator.draft.get("storage.azure.account") == Some(&json!(UNKNOWN_NAME)) {
         translator.note(format!(
-            "Write the name of the storage account in place of {UNKNOWN_NAME}."
+            "Put the name of the storage account in place of {UNKNOWN_NAME}."
         ));
     }
     if translator.target == Target::Settings {

@@ -27,11 +27,10 @@ const NOTICE: &str = "redaction";
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const NO_KEY: &str = "the key of redaction cannot be read: see limits.redact_key_file";
 const NO_RULES: &str = "the rules of redaction cannot be read: see the node's log";
-const NOT_STORED: &str = "the tenant's rules of redaction have left the settings: write its redact again";
+const NOT_STORED: &str = "the tenant's rules of redaction have left the settings: set its redact again";
 const SUSPENDED: &str =
     "the tenant is suspended until its rules are valid: see its TracingTenant, or limits.suspended_tenants";
-const HELD: &str =
-    "the tenant's stored policy cannot be read: write its retention and redaction into the settings again";
+const HELD: &str = "the tenant's stored policy cannot be read: add its retention and redaction to the settings again";
 
 /// Rules that hash, with the key that they use.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

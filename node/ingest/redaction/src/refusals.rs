@@ -20,12 +20,11 @@ pub fn refusals(settings: &NodeSettings) -> Vec<Problem> {
                 .iter()
                 .filter(|(_, is_set)| *is_set)
             {
-                let message = format!("applies to no tenant, because * is no wildcard: write limits.defaults.{field}");
+                let message = format!("applies to no tenant, because * is no wildcard: set limits.defaults.{field}");
                 add(format!("limits.tenants.{tenant}.{field}"), message);
             }
         } else if has_rules && tenant != SINGLE_TENANT && !settings.tenancy.multitenancy_enabled {
-            let message =
-                "cannot apply without tenancy.multitenancy_enabled: set that, or write limits.defaults.redact";
+            let message = "cannot apply without tenancy.multitenancy_enabled: set that, or use limits.defaults.redact";
             add(format!("limits.tenants.{tenant}.redact"), message.to_owned());
         }
     }

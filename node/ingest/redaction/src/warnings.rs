@@ -93,16 +93,16 @@ fn of_rule(rule: &RedactRule, has_key: bool, mut warn: impl FnMut(&str, &str)) {
 fn of_pattern(pattern: &str) -> Option<&'static str> {
     let flags = pattern.strip_prefix('/').and_then(|rest| rest.rsplit_once('/'));
     Some(if pattern.contains(char::is_control) && !pattern.starts_with("(?x") {
-        "has a line break or a control character, as YAML makes of a block or of \"\\b\": write one line in single quotes"
+        "has a line break or a control character, as YAML makes of a block or of \"\\b\": use one line in single quotes"
     } else if pattern.starts_with(' ') || pattern.ends_with(' ') {
-        "begins or ends with a space: write [ ] if that is meant"
+        "begins or ends with a space: use [ ] if you intend that"
     } else if [r"\\d", r"\\w", r"\\s", r"\\S", r"\\b"]
         .iter()
         .any(|class| pattern.contains(class))
     {
         r"has a doubled backslash, which matches a backslash: write [\\] if that is meant"
     } else if flags.is_some_and(|(_, flags)| flags.chars().all(|flag| "gims".contains(flag))) {
-        "is between slashes, which are matched too: write [/] if that is meant"
+        "is between slashes, which are matched too: use [/] if you intend that"
     } else {
         return None;
     })

@@ -25,7 +25,7 @@ const WIPE_VALID_FOR: Duration = Duration::from_secs(45 * 60);
 
 const NOT_SEARCHED: &str = "not all spans have been searched yet";
 const LOST: &str = "the queries of erase were lost from the settings before they were done, so no trace is shown. \
-    Write them again, or `erase: []` to end the erasure";
+    Set them again, or set `erase: []` to end the erasure";
 
 /// The result of one tenant's `erase` so far.
 #[derive(Debug, Clone, Default)]

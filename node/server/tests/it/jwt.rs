@@ -151,10 +151,7 @@ async fn only_configured_hosts_are_contacted() {
             format!("issuer: '{url}', jwks_url: '{url}/moved'"),
             "redirects are not followed",
         ),
-        (
-            format!("issuer: '{url}'"),
-            "its keys are on another host: write jwks_url",
-        ),
+        (format!("issuer: '{url}'"), "its keys are on another host: set jwks_url"),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let server = for_teams(&settings, folder.path()).await;

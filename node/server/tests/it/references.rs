@@ -173,7 +173,9 @@ fn parameter_row(parameter: &Value) -> String {
 fn http_page(document: &Value) -> String {
     const HEAD: &str = "\n| parameter | meaning |\n|---|---|\n";
     let mut page = format!(
-        "# HTTP API\n\nGenerated from the OpenAPI document, which a node serves at `/api/openapi.json` and which also has \
+        "# HTTP API\n\nUse the HTTP API to send spans and to query them from your own programs. For example, \
+         `curl localhost:3200/api/search` lists the newest traces. This page is generated from the OpenAPI document, \
+         which a node serves at `/api/openapi.json` and which also describes \
          the responses. {}\n\nA caller needs one of a route's [roles](../../SECURITY.md). The APIs of Zipkin and Jaeger \
          have [their own page](../ingest/other-protocols.md), and gRPC is in [Conformance](tempo-compatibility.md).\n\n\
          ## Common parameters\n{HEAD}",
@@ -271,7 +273,7 @@ async fn the_metrics_page_lists_a_nodes_metrics() {
         }
     }
     let mut page = "# Metrics\n\nThe metrics of a node at `/metrics`, generated from their help texts. \
-        [Monitoring](../operate/monitoring.md) has those that matter most and the operator's; \
+        [Monitoring](../operate/monitoring.md) explains the most important ones and lists the operator's metrics. \
         [Metrics from spans](../operate/span-metrics.md) are at `/metrics/spans`.\n\n| metric | type | meaning |\n|---|---|---|\n"
         .to_owned();
     for (name, (kind, help)) in &families {
@@ -294,7 +296,8 @@ async fn the_metrics_page_lists_a_nodes_metrics() {
 /// The page joins the texts that MCP clients get.
 #[test]
 fn the_traceql_page_has_every_intrinsic_and_valid_examples() {
-    let mut page = "# TraceQL\n\nThe query language, generated from the texts that a node gives to MCP clients. \
+    let mut page = "# TraceQL\n\nTraceQL finds traces and computes metrics from spans. For a first query, see \
+        [the guide](../guides/queries.md). This page is generated from the texts that a node gives to MCP clients. \
         [Conformance](tempo-compatibility.md) has the differences from Tempo, and [Limits](limits.md) the bounds of a query.\n"
         .to_owned();
     for part in ["basic", "structural", "aggregates", "metrics"] {

@@ -76,7 +76,7 @@ pub enum Error {
     UploadsPaused,
     /// So many uploads may have left orphans that the catalog has no room to announce another.
     #[error(
-        "{failed} uploads have failed, so merges, indexes and imports wait until those are collected after retention.orphan_age"
+        "{failed} uploads have failed, so merges, indexes and imports wait until the failed uploads are cleaned up after retention.orphan_age"
     )]
     TooManyFailedUploads { failed: usize },
     /// The ring is unavailable.

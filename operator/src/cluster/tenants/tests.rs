@@ -73,7 +73,7 @@ fn retention_defaults_to_the_clusters_and_is_capped_at_the_maximum() {
     assert_eq!(outcome(&tenants, "silent"), Ok("14d".to_owned()));
     assert_eq!(outcome(&tenants, "long"), Ok("30d".to_owned()));
     let long = tenants.verdicts.iter().find(|verdict| verdict.name == "long").unwrap();
-    assert!(long.note.as_ref().unwrap().contains("cut from 60d to 30d"));
+    assert!(long.note.as_ref().unwrap().contains("lowered from 60d to 30d"));
     assert_eq!(tenants.defaults.retention, settings::Period::days(14));
     assert_eq!(tenants.patches["long"].retention, Some(settings::Period::days(30)));
 }

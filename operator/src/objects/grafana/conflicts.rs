@@ -152,7 +152,7 @@ impl<'a> Resolver<'a> {
         if let Some(other) = self.uid_holder(&placement.source.uid) {
             let other = other.describe();
             placement.report(format!(
-                "data source {other} has that uid: write another spec.grafana.datasource.uid"
+                "data source {other} has that uid: set another spec.grafana.datasource.uid"
             ));
             // With our GrafanaDatasource, grafana-operator would delete the data source of that uid.
             if !self.is_file && self.written_by_uid.contains_key(placement.source.uid.as_str()) {
@@ -168,8 +168,8 @@ impl<'a> Resolver<'a> {
             && written.uid != placement.source.uid
         {
             placement.report(format!(
-                "the data source keeps the uid {}, because a new uid under the same name stops Grafana's provisioning: write that \
-                 spec.grafana.datasource.uid, or also change spec.grafana.datasource.name",
+                "the data source keeps the uid {}, because a new uid under the same name stops Grafana's provisioning: set that \
+                 uid in spec.grafana.datasource.uid, or also change spec.grafana.datasource.name",
                 written.uid
             ));
             placement.source.uid.clone_from(&written.uid);
@@ -188,7 +188,7 @@ impl<'a> Resolver<'a> {
         if let Some(other) = former.filter(|_| self.is_file).and_then(|name| self.name_holder(name)) {
             placement.is_written = false;
             return placement.report(format!(
-                "the data source is held back, because {} has taken its name: write another spec.grafana.datasource.name and \
+                "the data source is held back, because {} has taken its name: set another spec.grafana.datasource.name and \
                  spec.grafana.datasource.uid",
                 other.describe()
             ));
@@ -199,7 +199,7 @@ impl<'a> Resolver<'a> {
             let kept = written.filter(|name| self.name_holder(name).is_none());
             placement.source.name = kept.map_or(distinct, str::to_owned);
             placement.report(format!(
-                "the data source is named {:?}, because {} has its name: write another spec.grafana.datasource.name",
+                "the data source is named {:?}, because {} has its name: set another spec.grafana.datasource.name",
                 placement.source.name,
                 other.describe()
             ));

@@ -372,7 +372,7 @@ fn pods_that_do_not_start_are_taken_back_when_the_load_has_gone() {
     );
     scenario.run(|_| 0, 2);
     assert_eq!((&scenario.changes[..], scenario.limit), (&[6, 4][..], None));
-    let why = "2 pods that did not start are taken back; main-node-4: no room";
+    let why = "2 pods that did not start are removed; main-node-4: no room";
     assert!(scenario.why.starts_with(why), "{}", scenario.why);
 }
 

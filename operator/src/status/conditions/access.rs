@@ -51,7 +51,7 @@ pub(in crate::status) fn outdated_condition(conditions: &mut Conditions<'_>, tol
 
 /// `None` if the spec has switched access control off, and nothing leads to the nodes from outside.
 fn evaluate(cluster: &Cluster, state: &AccessState) -> Option<(bool, &'static str, String)> {
-    const REQUIRE: &str = "write spec.auth.access.mode: Required when vivace_access_requests_total{outcome=\"would_refuse\"} of \
+    const REQUIRE: &str = "set spec.auth.access.mode: Required when vivace_access_requests_total{outcome=\"would_refuse\"} of \
                            the nodes stops increasing";
     let AccessState { have, of, waiting, .. } = state;
     let waits = if *waiting > 0 {
@@ -62,7 +62,7 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> Option<(bool, &'static st
     Some(match state.mode {
         AccessMode::Open => {
             let message = format!(
-                "{} leads to the nodes from outside, and any client that reaches them reads and writes everything: write \
+                "{} makes the nodes reachable from outside, and any client that reaches them can read and write everything: set \
                  spec.auth.access.mode: ProtectReads",
                 cluster.spec.exposure.entry_point()?
             );

@@ -41,7 +41,7 @@ pub(super) fn evaluate(
         }
         (_, _) if lacks_cert_manager => {
             let message =
-                "cert-manager is needed for the nodes' certificate: install it, or write spec.tls.mode: SelfSigned";
+                "cert-manager is needed for the nodes' certificate: install it, or set spec.tls.mode: SelfSigned";
             (false, "KindNotServed", message.to_owned())
         }
         (_, _) if !applied.has_certificate() => {

@@ -23,7 +23,7 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
     let mode = cluster.spec.client_tls.mode;
     if mode == ClientTlsMode::Disabled {
         let has_tokens = cluster.spec.auth.access_mode() != AccessMode::Open;
-        let message = "tokens and spans travel in plaintext: write spec.clientTls.mode: SelfSigned, which restarts the nodes \
+        let message = "tokens and spans travel in plaintext: set spec.clientTls.mode: SelfSigned, which restarts the nodes \
                        one by one";
         return has_tokens.then(|| (false, "TokensReadable", message.to_owned()));
     }
@@ -44,7 +44,7 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
         let secret = client_tls::secret(cluster.locator());
         let remedy = match mode {
             ClientTlsMode::CertManager if !observed.external_state.served.has(DiscoveredKinds::CERTIFICATE) => {
-                let message = "cert-manager is needed for the certificate for clients: install it, or write \
+                let message = "cert-manager is needed for the certificate for clients: install it, or set \
                                spec.clientTls.mode: SelfSigned";
                 return Some((false, "KindNotServed", message.to_owned()));
             }

@@ -29,7 +29,7 @@ pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Appli
     } else if let Some(message) = refused {
         conditions.set(ConditionType::GrafanaReady, false, "NotSynced", message);
     } else if datasources_are_public(objects) {
-        let message = "Grafana's sidecar reads ConfigMaps, which must not hold a token, so queries are refused: write \
+        let message = "Grafana's sidecar reads ConfigMaps, which must not hold a token, so queries are refused: set \
                        spec.grafana.sidecar.kind: Secret";
         conditions.set(ConditionType::GrafanaReady, false, "NoToken", message);
     } else if let Some(worst) = ways.into_values().filter_map(verdict).min() {

@@ -28,7 +28,7 @@ fn remedy(view: &ClusterView<'_>, for_no_room: &str, for_failed_move: &str) -> S
         Err(Hindrance::Spec(remedy)) => remedy.to_owned(),
         Err(Hindrance::NoRoom) => for_no_room.to_owned(),
         Err(Hindrance::RecentAttempt) => {
-            format!("the last move did not part them, and the next is a day after it; {for_failed_move}")
+            format!("the last move did not separate them, and the next is a day after it; {for_failed_move}")
         }
     }
 }
@@ -39,11 +39,11 @@ fn machine_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
         return;
     };
     let remedy = match view.cluster.spec.topology.host_anti_affinity {
-        HostAntiAffinity::Disabled => "write spec.topology.hostAntiAffinity: Preferred".to_owned(),
+        HostAntiAffinity::Disabled => "set spec.topology.hostAntiAffinity: Preferred".to_owned(),
         _ => remedy(
             view,
             "add a machine with room for one of them and its volume, and the operator moves it",
-            "write spec.topology.hostAntiAffinity: Required",
+            "set spec.topology.hostAntiAffinity: Required",
         ),
     };
     let message = format!(
@@ -76,8 +76,9 @@ fn zone_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
         );
         conditions.set(ConditionType::ZoneRedundant, false, "MajorityInOneZone", message);
     } else if let Some(pod) = without_zone(view) {
-        let message =
-            format!("the ring does not know the zone of {pod}, so copies may share one until the operator has told it");
+        let message = format!(
+            "the ring does not know the zone of {pod}, so copies may share one until the operator has recorded it"
+        );
         conditions.set_unknown(ConditionType::ZoneRedundant, "ZonesNotRecorded", message);
     } else {
         let zones = Vec::from_iter(layout.zones()).join(", ");

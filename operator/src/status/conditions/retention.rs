@@ -40,10 +40,10 @@ fn shortened_condition(conditions: &mut Conditions<'_>, report: &RetentionView, 
     });
     let others = match others {
         0 => String::new(),
-        others => format!(". {others} more have such a grace period; see the TracingTenants"),
+        others => format!(". {others} more have a grace period too; see the TracingTenants"),
     };
     let message = format!(
-        "{subject} was shortened from {former} to {current}. Older spans are kept until {until}: to undo this, write \
+        "{subject} was shortened from {former} to {current}. Older spans are kept until {until}: to undo this, set \
          spec.retention.default: {former} before then{others}"
     );
     conditions.set(ConditionType::RetentionShortened, true, "GracePeriod", message);

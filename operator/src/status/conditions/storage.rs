@@ -28,7 +28,9 @@ fn remedy(problem: StorageProblem) -> &'static str {
         StorageProblem::AccessDenied => "correct the Secret's keys, or their permissions in the bucket's policy",
         StorageProblem::BucketNotFound => "create the bucket, or correct its name in spec.storage",
         StorageProblem::Unreachable => "check the endpoint in spec.storage, and that pods of this namespace reach it",
-        StorageProblem::Fenced => "send spans to the cluster that has the prefix now, and salvage those on the volumes",
+        StorageProblem::Fenced => {
+            "send spans to the cluster that has the prefix now, and salvage the spans that are still on the volumes"
+        }
         StorageProblem::Full => "raise the bucket's quota, or shorten the retention",
         StorageProblem::ObjectsMissing => {
             "restore the objects, and find the lifecycle rule or the job that deletes them"

@@ -236,7 +236,7 @@ impl Params {
             let nanos = query::value::parse_duration(text).and_then(|nanos| u64::try_from(nanos).ok());
             nanos.ok_or_else(|| {
                 let flaw = match text.parse::<f64>() {
-                    Ok(0.0..) => "has no unit; write",
+                    Ok(0.0..) => "has no unit; use",
                     _ => "is not",
                 };
                 refuse(format!(

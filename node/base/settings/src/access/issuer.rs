@@ -188,7 +188,7 @@ fn is_protected_url(url: &str) -> bool {
 fn check_url(field: &str, url: &str, problems: &mut Problems) {
     if !is_protected_url(url) {
         let message = if field == "issuer" {
-            "must be a URL with https, where the keys are found; or write jwks_url or jwks_file"
+            "must be a URL with https, where the keys are found; or set jwks_url or jwks_file"
         } else {
             "must be a URL with https"
         };

@@ -38,7 +38,7 @@ fn errors_for_invalid_sizes_give_an_example() {
             "",
             r#""" is not a quantity: expected digits and a unit, as in "64MiB", "30MB" or "512B""#,
         ),
-        ("64", r#""64" has no unit: write "64MiB", "30MB" or "512B""#),
+        ("64", r#""64" has no unit: use "64MiB", "30MB" or "512B""#),
         (
             "64mb",
             r#""64mb" has an unknown unit "mb": use one of B, KiB, MiB, GiB, TiB, KB, MB, GB, TB"#,
@@ -95,8 +95,8 @@ fn a_year_is_read_as_in_the_resources_and_written_in_days() {
 #[test]
 fn errors_for_invalid_periods_give_an_example() {
     for (text, message) in [
-        ("30", r#""30" has no unit: write "30s", "2m" or "14d""#),
-        ("1h30", r#""1h30" has no unit: write "30s", "2m" or "14d""#),
+        ("30", r#""30" has no unit: use "30s", "2m" or "14d""#),
+        ("1h30", r#""1h30" has no unit: use "30s", "2m" or "14d""#),
         (
             "3mo",
             r#""3mo" has an unknown unit "mo": use one of ns, us, ms, s, m, h, d, w, y"#,

@@ -243,7 +243,7 @@ fn parse_errors_name_the_field() {
 #[test]
 fn a_bare_number_is_explained() {
     let message = problems("flush: {tail_bytes: 64}");
-    assert!(message.contains("\"64\" has no unit: write \"64MiB\""), "{message}");
+    assert!(message.contains("\"64\" has no unit: use \"64MiB\""), "{message}");
 }
 
 #[test]

@@ -112,7 +112,7 @@ async fn find_in_retention(
     if args.since.is_none() && args.start.is_none() {
         let settings = node.get("/api/status/ui", &[], "application/json").await?;
         let seconds = json_of(&settings)["search_range_max_seconds"].as_u64();
-        let seconds = seconds.context("the node does not tell its longest range: give --since")?;
+        let seconds = seconds.context("the node does not report its longest range: pass --since")?;
         args.since = Some(Period::secs(seconds));
     }
     let (path, parameters) = request(search, &args);

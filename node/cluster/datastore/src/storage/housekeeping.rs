@@ -446,7 +446,7 @@ fn grace_notice(tenants: &[TenantId], retentions: &Retentions, wait: Period) -> 
     let (tenant, end) = (first.tenant?, first.until);
     let others = match tenants.len() - 1 {
         0 => String::new(),
-        others => format!(". {others} more tenants have such a grace period"),
+        others => format!(". {others} more tenants have a grace period too"),
     };
     Some(format!(
         "the retention of tenant {tenant} was shortened from {} to {}. Its older spans are kept until {end} \

@@ -127,7 +127,7 @@ fn plan(view: &CatalogView, limits: &LimitSettings, refusals: &Refusals) -> Plan
     }
     plan.notice = notices.first().map(|first| match notices.len() - 1 {
         0 => first.clone(),
-        others => format!("{first}. {others} more entries have such a problem"),
+        others => format!("{first}. {others} more entries have a problem too"),
     });
     plan
 }

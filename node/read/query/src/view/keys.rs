@@ -30,7 +30,7 @@ impl WrittenKey {
             || ["\\", ".+", "(?", "attributes["].iter().any(|sign| text.contains(sign))
         {
             return Some(
-                "is an expression, but a key is expected, in which only * has a meaning: write user.id or *password*",
+                "is an expression, but a key is expected, in which only * has a meaning: use a key such as user.id or *password*",
             );
         }
         let mut members = text

@@ -182,8 +182,8 @@ fn the_settings_page_lists_every_setting() {
     let mut printed = serde_json::to_value(settings::NodeSettings::default()).unwrap();
     printed["span_metrics"] = serde_json::to_value(settings::NodeSettings::default().span_metrics).unwrap();
     let mut page = "# Settings\n\nThe keys of a node's settings file (`vivace serve --config FILE`), generated from the \
-        code. Every key is optional, and an unknown one is refused. Sizes are written as `64MiB`, durations as `90s` or \
-        `7d`. [example.yaml](../../node/base/settings/example.yaml) shows them as a file; under Kubernetes they go into \
+        code. Every key is optional, and an unknown one is refused. *Absent* says what applies if you leave a key out. Sizes are written as `64MiB`, durations as `90s` or \
+        `7d`. [example.yaml](../../node/base/settings/example.yaml) shows them as a file. On Kubernetes, put them into \
         `spec.config`.\n"
         .to_owned();
     let (root, sections) = declarations.section("NodeSettings", "").unwrap();

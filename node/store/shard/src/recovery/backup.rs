@@ -58,7 +58,7 @@ const DATA: &str = "backup-data";
 pub enum BackupError {
     #[error(transparent)]
     Store(#[from] crate::Error),
-    #[error("the backup's prefix is that of a cluster: set another backup.storage")]
+    #[error("the backup's prefix belongs to a cluster: set another backup.storage")]
     PrefixOfCluster,
     #[error(
         "the backup belongs to cluster {0}, so this one does not write to it. If that cluster is gone for good, continue its \
@@ -85,7 +85,7 @@ pub enum BackupError {
     SourceHasChanged,
     #[error("another run has made a snapshot meanwhile")]
     Overtaken,
-    #[error("there is no such snapshot: `vivace backup --list` shows those below backup.storage")]
+    #[error("there is no such snapshot: `vivace backup --list` lists the snapshots in backup.storage")]
     NoSnapshot,
     #[error("snapshot-{number} cannot be restored, because its {defect}: choose another from `vivace backup --list`")]
     UnusableSnapshot { number: u64, defect: Defect },

@@ -280,7 +280,7 @@ fn errors_name_invalid_tags_and_durations() {
         ("tags=a%22b", "invalid tags: unexpected '\"' at pos 2"),
         (
             "minDuration=1",
-            "invalid minDuration: \"1\" has no unit; write a duration such as 100ms or 1h30m",
+            "invalid minDuration: \"1\" has no unit; use a duration such as 100ms or 1h30m",
         ),
         (
             "maxDuration=x",

@@ -53,7 +53,7 @@ fn notice(key: GroupKey, members: &BTreeSet<NodeId>) -> String {
     let members: Vec<String> = members.iter().map(ToString::to_string).collect();
     format!(
         "generation {} of shard {} has spans that are in no block yet and waits for more than half of the nodes {}: start \
-         those that are down; {SALVAGE_ADVICE}",
+         the nodes that are down; {SALVAGE_ADVICE}",
         key.generation,
         key.shard,
         members.join(", ")

@@ -172,7 +172,7 @@ impl OwnedStore {
             ))),
             Holder::Node if owner.supersedes(ours) => Some(Standing::Fenced(format!(
                 "this cluster is fenced: it was rebuilt elsewhere, and {successor} owns its prefix now. Send spans there, and \
-                 recover those on these disks with `vivace salvage`"
+                 recover the spans on these disks with `vivace salvage`"
             ))),
             Holder::Node => {
                 let refusal = owner.check_name(&self.claim.name).err()?;

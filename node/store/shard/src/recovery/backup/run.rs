@@ -450,7 +450,7 @@ async fn remove_leftovers(
 async fn report(mark: Mark, source: &Store) {
     if let Err(error) = mark.set(source).await {
         let error = &error as &dyn std::error::Error;
-        tracing::warn!(error, ?mark, "cannot tell the cluster of damage in its bucket");
+        tracing::warn!(error, ?mark, "cannot notify the cluster of damage in its bucket");
     }
 }
 
