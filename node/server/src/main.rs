@@ -30,8 +30,8 @@ fn main() {
     if let Err(error) = outcome {
         // Print only the message: supervisors show a node's last line, which must not be an "Error:" prefix or a
         // RUST_BACKTRACE stack.
-        eprint_line(error);
-        std::process::exit(1);
+        eprint_line(&error);
+        std::process::exit(commands::query::exit_status(&error));
     }
 }
 
@@ -44,6 +44,10 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Schema => Ok(unescaped.write_all(settings::json_schema().as_bytes())?),
         Command::Token(args) => commands::token::command(args, out, &mut std::io::stderr()),
         Command::Admin(args) => runtime()?.block_on(commands::admin::command(args, out)),
+        // `Output` would hide that the reader has left, and following would never end.
+        Command::Query(args) if args.follow => {
+            runtime()?.block_on(commands::query::command(args, &mut std::io::stdout()))
+        }
         Command::Query(args) => runtime()?.block_on(commands::query::command(args, unescaped)),
         Command::Errors(args) => runtime()?.block_on(commands::errors::command(args, out)),
         Command::Incidents(args) => runtime()?.block_on(commands::incidents::command(args, out)),

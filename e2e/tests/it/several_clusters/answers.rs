@@ -115,6 +115,8 @@ async fn answers_equal_those_of_one_cluster_with_all_spans() {
         "{ } | quantile_over_time(duration, .5, .99)",
         "{ } | quantile_over_time(duration, .99) by (kind)",
         "{ kind = server } | histogram_over_time(duration)",
+        "{ } | count_distinct_over_time(name) by (kind)",
+        "{ } | count_distinct_over_time(span:id)",
         "{ } | avg_over_time(duration) by (kind)",
         "{ } | max_over_time(duration) by (kind)",
         "{ } | sum_over_time(duration) by (kind) | topk(2)",

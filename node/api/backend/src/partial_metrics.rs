@@ -20,12 +20,21 @@ impl MetricsAnswer {
         mut sums: MetricsPartial,
         plan: &MetricsPlan,
         series_max: usize,
-        stats: ScanStats,
+        mut stats: ScanStats,
         budget: &Budget,
     ) -> query::Result<Self> {
         let is_cut = sums.keep_largest(plan, series_max);
-        let AdvisedSeries { mut set, advice, .. } = sums.finish_with_advice(plan, budget)?;
+        let AdvisedSeries {
+            mut set,
+            advice,
+            distinct,
+            ..
+        } = sums.finish_with_advice(plan, budget)?;
         set.keep_first(series_max);
+        if let Some(precision) = distinct {
+            let reasons = precision.reasons(&stats.missing);
+            stats.missing.extend(reasons);
+        }
         Ok(Self {
             series: set.series,
             step_nanos: plan.intervals().step_nanos(),

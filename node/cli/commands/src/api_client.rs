@@ -55,12 +55,14 @@ pub(super) struct ApiClient {
     tenant: Option<String>,
     clusters: Option<String>,
     authorization: Option<HeaderValue>,
+    /// Whether an estimate is a normal answer, as it is for several clusters and for distinct counts.
+    pub(super) expects_estimates: bool,
 }
 
 pub(super) struct Fetched {
     pub(super) body: bytes::Bytes,
     pub(super) missing: Option<String>,
-    /// The reason of an answer that is only provisional, or an estimate over several clusters. It is shown, but it is no failure,
+    /// The reason of an answer that is only provisional, or an expected estimate. It is shown, but it is no failure,
     /// so `missing` is `None`.
     pub(super) provisional: Option<String>,
     /// Why the query may not mean what was intended.
@@ -75,13 +77,17 @@ impl ApiClient {
             url: url.trim_end_matches('/').to_owned(),
             tenant,
             clusters: None,
+            expects_estimates: false,
             authorization: connect.authorization()?,
         })
     }
 
     pub(super) fn covering(self, flag: &ClustersArg) -> Self {
-        let clusters = flag.clusters.clone();
-        Self { clusters, ..self }
+        Self {
+            clusters: flag.clusters.clone(),
+            expects_estimates: flag.clusters.is_some(),
+            ..self
+        }
     }
 
     pub(super) fn url_of(&self, path: &str, parameters: &[(&str, String)]) -> String {
@@ -118,10 +124,8 @@ impl ApiClient {
         let status = response.status();
         let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
         let mut missing = header("x-vivace-partial");
-        // Some answers of several clusters are always estimates.
-        let is_harmless = |code: &str| {
-            code == Code::Provisional.word() || (code == Code::Estimated.word() && self.clusters.is_some())
-        };
+        let is_harmless =
+            |code: &str| code == Code::Provisional.word() || (code == Code::Estimated.word() && self.expects_estimates);
         let is_provisional = header("x-vivace-partial-code").is_some_and(|codes| codes.split(", ").all(is_harmless));
         let provisional = missing.take_if(|_| is_provisional);
         let advice = header("x-vivace-advice");

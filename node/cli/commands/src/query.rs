@@ -5,6 +5,9 @@
 //! With `-o json` the node's response is printed, indented.
 
 mod chart;
+mod expectation;
+mod follow;
+mod polling;
 mod table;
 mod text;
 pub(crate) mod time;
@@ -23,13 +26,22 @@ use quoting::terminal;
 use settings::Period;
 use wire::tempopb;
 
+use self::expectation::ExpectationArgs;
+pub use self::expectation::exit_status;
 use self::text::{find_pairs_or_text, find_text, mentions};
 use super::api_client::{ApiClient, Fetched, escape};
 use crate::connect::ConnectArgs;
 use crate::output::eprint_line;
 use crate::time_arg;
 
+const DEFAULT_SINCE: Period = Period::hours(1);
+const JSON: &str = "application/json";
+const PROTOBUF: &str = "application/protobuf";
+
 #[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "Exit status: 0 success, 1 an error or an incomplete answer, 2 wrong arguments, 4 a failed expectation."
+)]
 pub struct QueryArgs {
     /// A trace id; a TraceQL query; pairs such as `service:cart error=true`; text to find in any attribute; or `explain QUERY`, `tags [SCOPE]`, `values TAG`
     #[arg(required = true, value_name = "WHAT")]
@@ -76,6 +88,11 @@ pub struct QueryArgs {
     /// One value per series over the whole range instead of samples
     #[arg(long)]
     pub instant: bool,
+    /// Keep running, and print each new matching trace as it arrives
+    #[arg(short, long, conflicts_with_all = ["start", "end", "slowest", "waiting"])]
+    pub follow: bool,
+    #[command(flatten)]
+    pub expectation: ExpectationArgs,
     /// Output format
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     pub output: Output,
@@ -181,14 +198,19 @@ fn slowest_first(text: &str) -> String {
 #[boxed::future(?Send)]
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let mut operation = Operation::of(&args.words, args.instant)?;
-    let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?.covering(&args.clusters);
+    let mut node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?.covering(&args.clusters);
+    if args.follow {
+        return follow::follow(&node, &args, out).await;
+    }
+    if args.expectation.is_given() {
+        return expectation::check(&node, &args, out).await;
+    }
+    if let Operation::Range(query) | Operation::Instant(query) = &operation {
+        node.expects_estimates |= query::parse(query).is_ok_and(|query| query.counts_distinct_values());
+    }
     // The API has no protobuf response for instant queries.
     let is_json = args.output == Output::Json || matches!(operation, Operation::Explain(..) | Operation::Instant(_));
-    let accept = if is_json {
-        "application/json"
-    } else {
-        "application/protobuf"
-    };
+    let accept = if is_json { JSON } else { PROTOBUF };
     let mut response;
     if let Operation::Words(text) = operation {
         (operation, response) = find_pairs_or_text(&node, text, &args, accept).await?;
@@ -331,7 +353,7 @@ fn with_notes(mut text: String, notes: Option<String>) -> String {
 
 /// Path and parameters of a query.
 fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static str, String)>) {
-    let since = args.since.unwrap_or(Period::hours(1));
+    let since = args.since.unwrap_or(DEFAULT_SINCE);
     let window = match (args.start, args.end) {
         (None, None) => vec![("since", since.to_string())],
         (start, end) => {

@@ -274,6 +274,8 @@ pub enum Function {
     /// Spans per second.
     Rate,
     CountOverTime,
+    /// The number of distinct values of a field of any type.
+    CountDistinctOverTime(Field),
     MinOverTime(Field),
     MaxOverTime(Field),
     SumOverTime(Field),
@@ -294,11 +296,16 @@ pub enum Function {
 }
 
 impl Function {
+    pub(crate) fn counts_distinct_values(&self) -> bool {
+        matches!(self, Function::CountDistinctOverTime(_))
+    }
+
     /// The field whose values are measured; `None` if spans are counted or compared.
     pub(crate) fn measured_field(&self) -> Option<&Field> {
         match self {
             Function::Rate | Function::CountOverTime | Function::Compare { .. } => None,
-            Function::MinOverTime(field)
+            Function::CountDistinctOverTime(field)
+            | Function::MinOverTime(field)
             | Function::MaxOverTime(field)
             | Function::SumOverTime(field)
             | Function::AvgOverTime(field)

@@ -339,8 +339,8 @@ pub(crate) fn series_type(metrics: &MetricsExpr) -> Type {
 /// The type of the values that a first stage measures.
 pub(crate) fn measured_type(first: &FirstStage) -> Type {
     match &first.function {
-        // The samples of a histogram are counts.
-        Function::HistogramOverTime(_) => Type::Float,
+        // These samples are counts, whatever the type of the field.
+        Function::HistogramOverTime(_) | Function::CountDistinctOverTime(_) => Type::Float,
         function => function.measured_field().map_or(Type::Float, Field::ty),
     }
 }
@@ -381,6 +381,7 @@ fn has_compare(metrics: &MetricsExpr) -> bool {
 fn check_first(first: &FirstStage) -> Result<()> {
     if let Some(field) = first.function.measured_field()
         && !may_be_numeric(field.ty())
+        && !first.function.counts_distinct_values()
     {
         return refuse(format!("{} needs a number: {field}", first.function.word()));
     }

@@ -2,7 +2,7 @@
 //!
 //! Data flow: [`MetricsPlan`] → [`metrics_chunk`] per chunk → [`MetricsPartial::merge`] in any order, or an [`Accumulator`] →
 //! [`MetricsPartial::finish`]. A partial result is exact except for quantiles (relative error at most
-//! [`sketch::RELATIVE_ERROR`]) and does not depend on how spans are divided into chunks: counts are integers, sums of
+//! [`sketch::RELATIVE_ERROR`]) and large [`distinct`] counts, and does not depend on how spans are divided into chunks: counts are integers, sums of
 //! integers and durations are exact, exemplars are chosen by hash, and if there are too many series, those with the
 //! smallest labels are kept for [`MetricsPartial::keep_largest`] to choose from.
 //! The exception is `compare()` of an attribute with very many values ([`attributes`]).
@@ -14,6 +14,7 @@
 
 mod accumulator;
 pub mod attributes;
+pub mod distinct;
 mod durations;
 pub mod exemplars;
 pub mod finish;

@@ -351,6 +351,7 @@ impl Function {
         match self {
             Function::Rate => "rate",
             Function::CountOverTime => "count_over_time",
+            Function::CountDistinctOverTime(_) => "count_distinct_over_time",
             Function::MinOverTime(_) => "min_over_time",
             Function::MaxOverTime(_) => "max_over_time",
             Function::SumOverTime(_) => "sum_over_time",

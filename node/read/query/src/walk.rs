@@ -82,6 +82,11 @@ impl Query {
         Walk::of(self).spansets
     }
 
+    pub fn counts_distinct_values(&self) -> bool {
+        let functions = Walk::of(self).functions;
+        functions.iter().any(|first| first.function.counts_distinct_values())
+    }
+
     /// Every field that the query names, once.
     pub(crate) fn fields(&self) -> FieldSet {
         let walk = Walk::of(self);

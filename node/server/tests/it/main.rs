@@ -56,6 +56,7 @@ mod otlp_wrong_port;
 mod pages;
 mod parquet_export;
 mod parts_and_links;
+mod query_command;
 #[path = "../../../read/query/tests/suite/random.rs"]
 mod random;
 mod range_edges;

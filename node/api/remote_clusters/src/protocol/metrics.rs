@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use model::SpanId;
 use query::field::Field;
 use query::metrics::attributes::{AttributeCounts, Counts};
+use query::metrics::distinct::DistinctValues;
 use query::metrics::exemplars::ExemplarTraces;
 use query::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured};
 use query::metrics::sketch::Sketch;
@@ -64,6 +65,34 @@ struct Measures {
     /// For histograms.
     #[prost(message, repeated, tag = "8")]
     powers: Vec<Power>,
+    #[prost(message, optional, tag = "9")]
+    distinct: Option<Distinct>,
+}
+
+/// The parts of [`DistinctValues`]: either hashes or registers.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Distinct {
+    #[prost(fixed64, repeated, tag = "1")]
+    hashes: Vec<u64>,
+    #[prost(bytes = "vec", tag = "2")]
+    registers: Vec<u8>,
+    #[prost(bool, tag = "3")]
+    is_of_sample: bool,
+}
+
+impl Distinct {
+    fn of(values: &DistinctValues) -> Self {
+        Self {
+            hashes: values.hashes().collect(),
+            registers: values.registers().to_vec(),
+            is_of_sample: values.is_of_sample,
+        }
+    }
+
+    fn read(self) -> Result<DistinctValues, Flaw> {
+        DistinctValues::from_parts(self.hashes, &self.registers, self.is_of_sample)
+            .ok_or(Flaw::Invalid("distinct count"))
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -201,6 +230,7 @@ impl Measures {
             code_differences,
             code_counts,
             powers: powers.collect(),
+            distinct: measured.distinct.as_deref().map(Distinct::of),
         }
     }
 }
@@ -314,6 +344,7 @@ impl Reader {
             sum_floats: measures.sum_of_floats,
             sketch: (zeros > 0 || !codes.is_empty()).then(|| Sketch::of_codes(zeros, codes)),
             powers,
+            distinct: measures.distinct.map(Distinct::read).transpose()?.map(Box::new),
         })
     }
 

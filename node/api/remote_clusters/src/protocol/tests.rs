@@ -98,6 +98,7 @@ fn pipeline(count: u64) -> LegPartial {
         sum_floats: 1.5,
         sketch: Some(Sketch::of_codes(ONE, vec![(-49_000, ONE), (49_100, 2 * ONE)])),
         powers: BTreeMap::from([(power, count)]),
+        distinct: None,
     };
     let exemplar = Exemplar {
         hash: 5,

@@ -7,7 +7,7 @@ use query::value::Static;
 use quoting::terminal;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
-use wire::tempopb::{SearchResponse, SearchTagValuesV2Response, SearchTagsV2Response, Span};
+use wire::tempopb::{SearchResponse, SearchTagValuesV2Response, SearchTagsV2Response, Span, TraceSearchMetadata};
 
 use super::tree::{cell, clip};
 use super::{counted, time};
@@ -41,10 +41,7 @@ pub(super) fn print_search(found: &SearchResponse) -> String {
         rows.push(vec![
             trace.trace_id.clone(),
             time::instant(trace.start_time_unix_nano),
-            match trace.duration_ms {
-                0 => "<1ms".to_owned(),
-                millis => time::duration(u64::from(millis) * 1_000_000),
-            },
+            duration_of(trace),
             matched.to_string(),
             trace.root_service_name.clone(),
             trace.root_trace_name.clone(),
@@ -76,6 +73,32 @@ pub(super) fn print_search(found: &SearchResponse) -> String {
         );
     }
     out
+}
+
+fn duration_of(trace: &TraceSearchMetadata) -> String {
+    match trace.duration_ms {
+        0 => "<1ms".to_owned(),
+        millis => time::duration(u64::from(millis) * 1_000_000),
+    }
+}
+
+/// Rows that are printed one by one have columns of a fixed width.
+fn followed_line([trace, start, duration, service, name]: [&str; 5]) -> String {
+    format!("{trace:32}  {start:24}  {duration:8}  {service:20}  {name}")
+}
+
+pub(super) fn followed_headings() -> String {
+    followed_line(["TRACE", "START", "DURATION", "SERVICE", "NAME"])
+}
+
+pub(super) fn followed_row(trace: &TraceSearchMetadata) -> String {
+    followed_line([
+        &cell(&trace.trace_id),
+        &time::instant(trace.start_time_unix_nano),
+        &duration_of(trace),
+        &clip(&trace.root_service_name, CELL_MAX),
+        &cell(&trace.root_trace_name),
+    ])
 }
 
 /// One line for each attribute in which `wanted` was found.

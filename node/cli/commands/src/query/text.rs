@@ -9,12 +9,11 @@ use prost::Message as _;
 use settings::Period;
 use wire::tempopb::SearchResponse;
 
-use super::{Operation, Output, QueryArgs, counted, has_traces, json_of, request, table};
+use super::{Operation, Output, PROTOBUF, QueryArgs, counted, has_traces, json_of, request, table};
 use crate::api_client::{ApiClient, Fetched};
 use crate::output::eprint_line;
 use crate::time_arg;
 
-const PROTOBUF: &str = "application/protobuf";
 /// A block covers up to an hour, so shorter slices would scan it several times.
 const FIRST_SLICE: SignedDuration = SignedDuration::from_hours(1);
 /// After a slice that took less, the next is twice as long.

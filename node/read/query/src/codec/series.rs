@@ -5,6 +5,7 @@
 use model::weight::ONE;
 
 use super::{Codec, Malformed, Read, read_bytes};
+use crate::metrics::distinct::DistinctValues;
 use crate::metrics::partial::{Bucket, Measured, Timeline};
 use crate::metrics::sketch::{Form, Sketch, VALUES_MAX};
 
@@ -71,6 +72,25 @@ fn read_counts(from: &mut &[u8], unit: u64) -> Option<Sketch> {
     Some(Sketch::of_codes(zeros, counts))
 }
 
+impl Codec for DistinctValues {
+    fn write(&self, out: &mut Vec<u8>) {
+        (self.hashes().count() * size_of::<u64>()).write(out);
+        out.extend(self.hashes().flat_map(u64::to_le_bytes));
+        self.registers().len().write(out);
+        out.extend_from_slice(self.registers());
+        self.is_of_sample.write(out);
+    }
+
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        let (hashes, []) = read_bytes(from)?.as_chunks() else {
+            return Err(Malformed);
+        };
+        let hashes = hashes.iter().copied().map(u64::from_le_bytes).collect();
+        let registers = read_bytes(from)?;
+        Self::from_parts(hashes, registers, bool::read(from)?).ok_or(Malformed)
+    }
+}
+
 /// The sums take 40 bytes, and a percentile has none.
 impl Codec for Measured {
     fn write(&self, out: &mut Vec<u8>) {
@@ -82,12 +102,14 @@ impl Codec for Measured {
             sum_floats,
             sketch,
             powers,
+            distinct,
         } = self;
         [*min, *max].write(out);
         [*sum_ints, *sum_nanos].map(|sum| (sum != 0).then_some(sum)).write(out);
         (*sum_floats != 0.0).then_some(*sum_floats).write(out);
         sketch.write(out);
         powers.write(out);
+        distinct.write(out);
     }
 
     fn read(from: &mut &[u8]) -> Read<Self> {
@@ -99,6 +121,7 @@ impl Codec for Measured {
             sum_floats: Option::read(from)?.unwrap_or(0.0),
             sketch: Codec::read(from)?,
             powers: Codec::read(from)?,
+            distinct: Codec::read(from)?,
         })
     }
 }

@@ -6,6 +6,7 @@ use model::TraceId;
 use model::weight::ONE;
 
 use super::attributes::{Counts, Side};
+use super::distinct::DistinctPrecision;
 use super::partial::{
     Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, MetricsPartial, Timeline, merge_spellings, seconds,
 };
@@ -32,6 +33,16 @@ pub struct AdvisedSeries {
     pub set: SeriesSet,
     /// See [`crate::advice`].
     pub advice: Option<String>,
+    /// `None` unless the query counts distinct values.
+    pub distinct: Option<DistinctPrecision>,
+}
+
+/// The findings of an evaluation besides its series.
+#[derive(Default)]
+struct Remarks {
+    /// The series that arithmetic has dropped for lack of a partner.
+    unmatched: usize,
+    distinct: Option<DistinctPrecision>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -105,8 +116,8 @@ impl MetricsPartial {
             });
         }
         let mut legs = plan.legs.iter().zip(&self.legs);
-        let mut unmatched = 0;
-        let mut lines = evaluate(plan, &plan.expr, &mut legs, &mut unmatched, budget)?;
+        let mut remarks = Remarks::default();
+        let mut lines = evaluate(plan, &plan.expr, &mut legs, &mut remarks, budget)?;
         lines.sort_by(|a, b| compare_labels(&a.labels, &b.labels));
         let shown = choose_exemplars(&lines, plan.exemplars);
         let present = Present::of(plan, self);
@@ -119,7 +130,8 @@ impl MetricsPartial {
         Ok(AdvisedSeries {
             set: SeriesSet { series, is_cut },
             // A cut drops different series on each side.
-            advice: crate::advice::for_unmatched_series(unmatched).filter(|_| !is_cut),
+            advice: crate::advice::for_unmatched_series(remarks.unmatched).filter(|_| !is_cut),
+            distinct: remarks.distinct,
         })
     }
 }
@@ -173,12 +185,11 @@ impl DenseSeries {
 
 type Legs<'a> = dyn Iterator<Item = (&'a Leg, &'a LegPartial)> + 'a;
 
-/// Adds the series that arithmetic drops for lack of a partner to `unmatched`.
 fn evaluate<'a>(
     plan: &MetricsPlan,
     expr: &MetricsExpr,
     legs: &mut Legs<'a>,
-    unmatched: &mut usize,
+    remarks: &mut Remarks,
     budget: &Budget,
 ) -> Result<Vec<DenseSeries>> {
     match expr {
@@ -187,14 +198,14 @@ fn evaluate<'a>(
             let Some((leg, partial)) = legs.next() else {
                 return Ok(Vec::new());
             };
-            second_stages(leg_lines(plan, leg, partial, budget)?, second, budget)
+            second_stages(leg_lines(plan, leg, partial, remarks, budget)?, second, budget)
         }
         MetricsExpr::Staged(inner, second) => {
-            second_stages(evaluate(plan, inner, legs, unmatched, budget)?, second, budget)
+            second_stages(evaluate(plan, inner, legs, remarks, budget)?, second, budget)
         }
         MetricsExpr::Math { op, lhs, rhs } => {
-            let left = evaluate(plan, lhs, legs, unmatched, budget)?;
-            let right = evaluate(plan, rhs, legs, unmatched, budget)?;
+            let left = evaluate(plan, lhs, legs, remarks, budget)?;
+            let right = evaluate(plan, rhs, legs, remarks, budget)?;
             let lines = match (&**lhs, &**rhs) {
                 (MetricsExpr::Scalar(a), _) => map_values(right, |v| apply(*op, *a, v)),
                 (_, MetricsExpr::Scalar(b)) => map_values(left, |v| apply(*op, v, *b)),
@@ -205,7 +216,7 @@ fn evaluate<'a>(
                     };
                     let (joined, dropped) = join(*op, &left, &right, absent);
                     if !selects_series(lhs) && !selects_series(rhs) {
-                        *unmatched += dropped;
+                        remarks.unmatched += dropped;
                     }
                     joined
                 }
@@ -222,7 +233,10 @@ fn absent_value(expr: &MetricsExpr) -> Option<f64> {
         MetricsExpr::Pipeline { first, second, .. } => {
             let counts = matches!(
                 first.function,
-                Function::Rate | Function::CountOverTime | Function::HistogramOverTime(_)
+                Function::Rate
+                    | Function::CountOverTime
+                    | Function::CountDistinctOverTime(_)
+                    | Function::HistogramOverTime(_)
             );
             (counts && second.is_empty()).then_some(0.0)
         }
@@ -391,7 +405,13 @@ fn keep_best(
     Ok(())
 }
 
-fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budget) -> Result<Vec<DenseSeries>> {
+fn leg_lines(
+    plan: &MetricsPlan,
+    leg: &Leg,
+    partial: &LegPartial,
+    remarks: &mut Remarks,
+    budget: &Budget,
+) -> Result<Vec<DenseSeries>> {
     let points = plan.intervals.count() as usize;
     let mut lines = SeriesCollector::new(points, budget);
     let scale = plan.count_scale();
@@ -406,8 +426,11 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
         mine.merge(theirs.clone());
     }));
     let no_labels = GroupKey(Vec::new());
-    let counts_spans = matches!(leg.first.function, Function::Rate | Function::CountOverTime);
-    if groups.is_empty() && leg.first.by.is_empty() && counts_spans {
+    let is_count = matches!(
+        leg.first.function,
+        Function::Rate | Function::CountOverTime | Function::CountDistinctOverTime(_)
+    );
+    if groups.is_empty() && leg.first.by.is_empty() && is_count {
         groups.push((&no_labels, Default::default()));
     }
     for (key, buckets) in &groups {
@@ -460,6 +483,17 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
                     let exemplars = exemplars.iter().filter(inside).copied().collect();
                     lines.push(labels, values, exemplars)?;
                 }
+            }
+            Function::CountDistinctOverTime(_) => {
+                let precision = remarks.distinct.get_or_insert_default();
+                precision.is_of_sample |= plan.sampling.is_some();
+                let samples = buckets.iter().filter_map(|(index, bucket)| {
+                    let values = bucket.measured.as_ref()?.distinct.as_ref()?;
+                    precision.has_sketch |= !values.is_exact();
+                    precision.is_of_sample |= values.is_of_sample;
+                    Some((index, values.count() as f64))
+                });
+                lines.push(labels, fill(points, 0.0, samples), exemplars)?;
             }
             function => {
                 let of = |bucket: &Bucket, value: fn(&Measured) -> f64| {

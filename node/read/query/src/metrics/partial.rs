@@ -11,6 +11,7 @@ use model::weight::ONE;
 use model::{SpanId, TraceId};
 
 use super::attributes::{Comparison, Side};
+use super::distinct::DistinctValues;
 use super::exemplars::ExemplarTraces;
 use super::sketch::Sketch;
 use crate::budget::Budget;
@@ -150,6 +151,8 @@ pub struct Measured {
     pub sketch: Option<Sketch>,
     /// Histogram counts, in fixed point (see [`ONE`]).
     pub powers: BTreeMap<Log2Bucket, u64>,
+    /// For a distinct count, which uses none of the other fields.
+    pub distinct: Option<Box<DistinctValues>>,
 }
 
 /// One of the spans that contributed to a sample.
@@ -185,6 +188,7 @@ impl Measured {
             sum_floats: 0.0,
             sketch: None,
             powers: BTreeMap::new(),
+            distinct: None,
         }
     }
 
@@ -225,6 +229,17 @@ impl Measured {
         for (power, count) in other.powers {
             *self.powers.entry(power).or_default() += count;
         }
+        match (&mut self.distinct, other.distinct) {
+            (Some(mine), Some(theirs)) => mine.merge(*theirs),
+            (mine @ None, theirs) => *mine = theirs,
+            (Some(_), None) => {}
+        }
+    }
+
+    fn held_bytes(&self) -> usize {
+        let of_sketch = self.sketch.as_ref().map_or(size_of::<Sketch>(), Sketch::held_bytes);
+        let of_distinct = self.distinct.as_deref().map_or(0, DistinctValues::held_bytes);
+        88 + of_sketch + of_distinct + self.powers.len() * 24
     }
 }
 
@@ -244,9 +259,7 @@ impl Bucket {
     }
 
     fn held_bytes(&self) -> usize {
-        let of =
-            |m: &Measured| 80 + m.sketch.as_ref().map_or(size_of::<Sketch>(), Sketch::held_bytes) + m.powers.len() * 24;
-        40 + self.measured.as_ref().map_or(0, |m| of(m)) + self.exemplar.as_ref().map_or(0, |_| 64)
+        40 + self.measured.as_deref().map_or(0, Measured::held_bytes) + self.exemplar.as_ref().map_or(0, |_| 64)
     }
 }
 
@@ -473,6 +486,9 @@ impl MetricsPartial {
                 }
                 measured.sum_floats *= weight as f64 / ONE as f64;
                 measured.powers.values_mut().for_each(|count| *count = scaled(*count));
+                if let Some(distinct) = &mut measured.distinct {
+                    distinct.is_of_sample = true;
+                }
                 if let Some(sketch) = &mut measured.sketch {
                     let unscaled = std::mem::take(sketch);
                     unscaled

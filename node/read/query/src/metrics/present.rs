@@ -44,8 +44,11 @@ impl Present {
     pub(super) fn of(plan: &MetricsPlan, partial: &MetricsPartial) -> Self {
         let (now, unfinished) = (plan.now_unix_nanos, plan.unfinished_step());
         let is_total = |function: &Function| {
-            use Function::{CountOverTime, HistogramOverTime, SumOverTime};
-            matches!(function, CountOverTime | HistogramOverTime(_) | SumOverTime(_))
+            use Function::{CountDistinctOverTime, CountOverTime, HistogramOverTime, SumOverTime};
+            matches!(
+                function,
+                CountOverTime | CountDistinctOverTime(_) | HistogramOverTime(_) | SumOverTime(_)
+            )
         };
         let has_totals = plan.legs.iter().any(|leg| is_total(&leg.first.function));
         let is_cut = plan.reaches_present() && (plan.is_drawn || !has_totals);

@@ -4,6 +4,7 @@
 //! start and the series of its group. Groups are small numbers until the end: dictionary ids where the field has a
 //! dictionary.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -429,8 +430,10 @@ fn measure(
     }
     let weights = weights_of(ctx, plan)?;
     let few = rows.few(FEW_ROWS);
+    let is_distinct = leg.first.function.counts_distinct_values();
     let source = match &leg.measured {
         None => Measure::Nothing,
+        Some(program) if is_distinct => Measure::Field(Runner::new(ctx, program, &leg.spans.choices)?),
         Some(program) => match program.fields.first() {
             Some(Field {
                 of_parent: false,
@@ -450,7 +453,7 @@ fn measure(
     let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, (rows, few.as_deref()))?;
     let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row(), few.as_deref())?;
     let values = match &source {
-        Measure::Field(runner) => Some(field_values(ctx, rows, runner)?),
+        Measure::Field(runner) => Some(field_values(ctx, rows, runner, &leg.first.function)?),
         Measure::Nothing | Measure::Duration(_) => None,
     };
     match &values {
@@ -462,6 +465,7 @@ fn measure(
     let shown = |row: u32| {
         Ok(match &source {
             Measure::Nothing => None,
+            Measure::Field(_) if is_distinct => None,
             Measure::Duration(durations) => Some(durations.get(row).max(0) as f64 / 1e9),
             Measure::Field(runner) => runner
                 .run(ctx, row)?
@@ -493,9 +497,9 @@ fn measure(
         };
         let tally = place.insert(tally);
         for (row, value) in values.iter().flat_map(|(_, values)| values) {
-            if let Some(((group, index), number)) = series_cells.at(*row).zip(seconds(value)) {
+            if let Some((group, index)) = series_cells.at(*row) {
                 let slot = tally.slot(groups[group as usize], index);
-                tally.add(slot, value, number, weights.of(*row));
+                tally.add(slot, value, weights.of(*row));
             }
         }
         if values.is_none() {
@@ -541,16 +545,26 @@ fn tally_spans(
     }
 }
 
-/// The rows in which a field has a number, and each number with its row.
-fn field_values<'c>(ctx: &Context<'c>, rows: &RowSet, runner: &Runner<'_, 'c>) -> Result<(RowSet, Vec<(u32, Static)>)> {
+/// The rows in which a field has a value that the function can measure, and each value with its row.
+fn field_values<'c>(
+    ctx: &Context<'c>,
+    rows: &RowSet,
+    runner: &Runner<'_, 'c>,
+    function: &Function,
+) -> Result<(RowSet, Vec<(u32, Static)>)> {
     let (mut counted, mut values) = (RowSet::empty(ctx.rows), Vec::new());
     for (i, row) in rows.iter().enumerate() {
         if i % BATCH == 0 {
             ctx.budget.check()?;
         }
         for value in runner.run(ctx, row)?.items() {
-            let value = value.spelled();
-            if seconds(&value).is_some() {
+            let takes_any = function.counts_distinct_values();
+            let value = if takes_any {
+                Cow::Borrowed(value)
+            } else {
+                value.spelled()
+            };
+            if takes_any || seconds(&value).is_some() {
                 values.push((row, Static::clone(&value)));
                 counted.insert(row);
             }

@@ -219,7 +219,8 @@ impl SummaryPipeline {
         let function = &leg.first.function;
         let needs_durations = function.measured_field().is_some();
         let is_duration = |field: &Field| *field == Field::intrinsic(Intrinsic::Duration);
-        if matches!(function, Function::Compare { .. }) || !function.measured_field().is_none_or(is_duration) {
+        let needs_spans = matches!(function, Function::Compare { .. } | Function::CountDistinctOverTime(_));
+        if needs_spans || !function.measured_field().is_none_or(is_duration) {
             return None;
         }
         let needs_totals = matches!(

@@ -12,8 +12,9 @@ use std::hash::BuildHasherDefault;
 use hashbrown::HashMap;
 use model::weight::{ONE, RowWeights};
 
+use super::distinct::DistinctValues;
 use super::exemplars::{ExemplarCandidates, ExemplarTraces};
-use super::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
+use super::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline, seconds};
 use super::sketch::{NanosCodes, code};
 use super::tables::{Codes, DurationCodes, IntHasher, Log2Counts};
 use crate::ast::Function;
@@ -110,6 +111,8 @@ pub(super) struct Tally {
     log2_counts: Log2Counts,
     /// Other values of histograms.
     powers: HashMap<(u32, Log2Bucket), u64>,
+    /// The memory of the distinct values in `measured`.
+    distinct_bytes: usize,
     kind: Kind,
 }
 
@@ -120,6 +123,7 @@ enum Kind {
     Measure,
     Quantile,
     Histogram,
+    Distinct,
 }
 
 impl Tally {
@@ -129,6 +133,7 @@ impl Tally {
             Function::Rate | Function::CountOverTime | Function::Compare { .. } => Kind::Count,
             Function::QuantileOverTime(..) => Kind::Quantile,
             Function::HistogramOverTime(_) => Kind::Histogram,
+            Function::CountDistinctOverTime(_) => Kind::Distinct,
             _ => Kind::Measure,
         };
         let width = shape.dense_width();
@@ -158,6 +163,7 @@ impl Tally {
             codes: Codes::default(),
             log2_counts: Log2Counts::default(),
             powers: HashMap::new(),
+            distinct_bytes: 0,
             kind,
         };
         tally.widen(width.unwrap_or(0));
@@ -200,7 +206,7 @@ impl Tally {
             self.counts.len() * if self.is_dense() { 24 } else { 56 } + self.nanos.len() * 24 + self.sums.len() * 16;
         let entries = self.groups.len() + self.exemplars.len() + self.boxes;
         let histograms = self.duration_codes.held_bytes() + self.codes.held_bytes() + self.log2_counts.held_bytes();
-        by_slot + self.key_bytes + entries * 160 + histograms + self.powers.len() * 32
+        by_slot + self.key_bytes + entries * 160 + histograms + self.powers.len() * 32 + self.distinct_bytes
     }
 
     fn widen(&mut self, slots: usize) {
@@ -357,29 +363,36 @@ impl Tally {
         }
     }
 
-    /// Adds a value other than a span duration.
-    pub(super) fn add(&mut self, slot: u32, value: &Static, number: f64, weight: u64) {
+    /// Adds a value other than a span duration. Only a distinct count takes values that are no numbers.
+    pub(super) fn add(&mut self, slot: u32, value: &Static, weight: u64) {
         self.counts[slot as usize] += weight;
         let Some(measured) = self.measured.get_mut(slot as usize) else {
             return;
         };
         self.boxes += usize::from(measured.is_none());
         let measured = measured.get_or_insert_with(|| Box::new(Measured::new()));
-        match self.kind {
-            Kind::Quantile => {
+        match (self.kind, seconds(value)) {
+            (Kind::Distinct, _) => {
+                self.distinct_bytes -= measured.distinct.as_deref().map_or(0, DistinctValues::held_bytes);
+                let distinct = measured.distinct.get_or_insert_default();
+                distinct.insert(value);
+                distinct.is_of_sample |= weight != ONE;
+                self.distinct_bytes += distinct.held_bytes();
+            }
+            (Kind::Quantile, Some(number)) => {
                 if let Some(code) = code(number) {
                     self.codes.add(slot, code, weight);
                 }
                 measured.bound(number);
             }
-            Kind::Measure => measured.add(value, number, weight),
-            Kind::Histogram => {
+            (Kind::Measure, Some(number)) => measured.add(value, number, weight),
+            (Kind::Histogram, Some(number)) => {
                 measured.add(value, number, weight);
                 if let Some(power) = Log2Bucket::of(value) {
                     *self.powers.entry((slot, power)).or_default() += weight;
                 }
             }
-            Kind::Count => {}
+            (Kind::Count, _) | (_, None) => {}
         }
     }
 

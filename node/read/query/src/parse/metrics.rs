@@ -9,9 +9,10 @@ use crate::limits;
 use crate::print::rank;
 use crate::value::Static;
 
-pub(super) const FIRST_STAGES: [&str; 9] = [
+pub(super) const FIRST_STAGES: [&str; 10] = [
     "rate",
     "count_over_time",
+    "count_distinct_over_time",
     "min_over_time",
     "max_over_time",
     "sum_over_time",
@@ -40,6 +41,7 @@ impl Parser<'_, '_> {
             _ => {
                 let field = self.field()?;
                 match word {
+                    "count_distinct_over_time" => Function::CountDistinctOverTime(field),
                     "min_over_time" => Function::MinOverTime(field),
                     "max_over_time" => Function::MaxOverTime(field),
                     "sum_over_time" => Function::SumOverTime(field),

@@ -228,6 +228,7 @@ fn any_pipeline() -> impl Strategy<Value = Pipeline> {
 fn any_metrics() -> impl Strategy<Value = MetricsExpr> {
     let function = prop_oneof![
         Just(Function::Rate),
+        any_field().prop_map(Function::CountDistinctOverTime),
         any_field().prop_map(Function::MaxOverTime),
         any_field().prop_map(Function::HistogramOverTime),
         (any_field(), proptest::collection::vec(0.0..1.0f64, 1..3)).prop_map(|(f, q)| Function::QuantileOverTime(f, q)),

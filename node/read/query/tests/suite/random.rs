@@ -407,6 +407,11 @@ pub(crate) fn any_metrics() -> impl Strategy<Value = String> {
     let function = proptest::sample::select(vec![
         "rate()",
         "count_over_time()",
+        "count_distinct_over_time(.x)",
+        "count_distinct_over_time(name)",
+        "count_distinct_over_time(event.yy)",
+        "count_distinct_over_time(rootName)",
+        "count_distinct_over_time(duration)",
         "min_over_time(duration)",
         "max_over_time(.x)",
         "sum_over_time(span.yy)",

@@ -19,12 +19,14 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
     };
     let mut groups: BTreeMap<String, Vec<Vec<Static>>> = BTreeMap::new();
     let points = intervals.count() as usize;
-    if first.by.is_empty() && matches!(first.function, Function::Rate | Function::CountOverTime) {
+    let is_distinct = matches!(first.function, Function::CountDistinctOverTime(_));
+    if first.by.is_empty() && (is_distinct || matches!(first.function, Function::Rate | Function::CountOverTime)) {
         groups.insert(String::new(), vec![vec![]; points]);
     }
     let measured = match &first.function {
         Function::Rate | Function::CountOverTime => None,
-        Function::MinOverTime(f)
+        Function::CountDistinctOverTime(f)
+        | Function::MinOverTime(f)
         | Function::MaxOverTime(f)
         | Function::SumOverTime(f)
         | Function::AvgOverTime(f)
@@ -55,11 +57,11 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                 })
                 .collect();
             let values = measured.map_or(vec![Static::Int(1)], |field| trace.chosen(field, at).0);
-            let values: Vec<Static> = values
-                .iter()
-                .map(naive::spelled)
-                .filter(|v| v.as_f64().is_some())
-                .collect();
+            let numbers = values.iter().map(naive::spelled).filter(|v| v.as_f64().is_some());
+            let values: Vec<Static> = match is_distinct {
+                true => values.iter().map(naive::grouped).collect(),
+                false => numbers.collect(),
+            };
             if !values.is_empty() {
                 let counted = std::iter::repeat_n(values, weight(&trace.spans[at])).flatten();
                 groups.entry(labels.join(" ")).or_insert_with(|| vec![vec![]; points])[index].extend(counted);
@@ -86,6 +88,9 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                 Some(v.len() as f64 / (intervals.step_nanos() as f64 / 1e9))
             }),
             Function::CountOverTime => add(labels, &|v| Some(v.len() as f64)),
+            Function::CountDistinctOverTime(_) => add(labels, &|v| {
+                Some(BTreeSet::from_iter(v.iter().map(ToString::to_string)).len() as f64)
+            }),
             Function::MinOverTime(_) => add(labels, &|v| some(v, &|n| n.iter().copied().fold(f64::MAX, f64::min))),
             Function::MaxOverTime(_) => add(labels, &|v| some(v, &|n| n.iter().copied().fold(f64::MIN, f64::max))),
             Function::SumOverTime(_) => add(labels, &|v| some(v, &|n| n.iter().sum())),

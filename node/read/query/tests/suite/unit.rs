@@ -8,6 +8,7 @@ mod counting;
 mod engine_tree;
 mod matcher;
 mod metrics_attributes_value_counts;
+mod metrics_distinct;
 mod metrics_finish;
 mod metrics_present;
 mod metrics_sketch;

@@ -33,11 +33,13 @@ pub(crate) const QUERIES: [&str; 12] = [
     "{ name = \"op-2\" } !> { status = error }",
 ];
 
-pub(crate) const METRICS: [&str; 14] = [
+pub(crate) const METRICS: [&str; 16] = [
     "{} | rate()",
     "{ status = error } | count_over_time() by(name, resource.service.name)",
     "{} | min_over_time(duration) by(kind)",
     "{} | max_over_time(duration)",
+    "{} | count_distinct_over_time(trace:id) by(span.flavour)",
+    "{ status = error } | count_distinct_over_time(span.flavour)",
     "{} | sum_over_time(duration) by(span.flavour)",
     "{ kind != client } | avg_over_time(duration)",
     "{} | quantile_over_time(duration, .5, .99) by(name)",

@@ -103,6 +103,7 @@ prop_compose! {
                 min: -1.5, max: 2.5, sum_ints: sums.0, sum_nanos: sums.1, sum_floats: 0.25,
                 sketch: Some(sketch),
                 powers: BTreeMap::from([(Log2Bucket { is_duration: true, exponent: Some(-3) }, count)]),
+                distinct: query::metrics::distinct::DistinctValues::from_parts(vec![count], &[], true).map(Box::new),
             };
             let exemplar = Exemplar {
                 hash: count, trace_id: TraceId([3; 16]), span_id: SpanId([4; 8]), unix_nanos: 5, value: None,
