@@ -48,6 +48,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       - uses: actions/setup-go@v6
         with: {go-version: "1.27", cache: false}
+      - uses: actions/setup-java@v5
+        if: matrix.suite == 'clients'
+        with: {distribution: temurin, java-version: "25"}
       - uses: actions/setup-node@v5
         with: {node-version: "26"}
       - uses: actions/setup-python@v6

@@ -20,6 +20,7 @@ pub mod protocols;
 pub mod redaction;
 pub mod remote_clusters;
 pub mod rollouts;
+pub mod sampling;
 pub mod scanners;
 pub mod security;
 pub mod span_metrics;

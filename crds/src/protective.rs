@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 /// The ends of the fields' paths. `*` stands for the values of a map.
-const FIELDS: [&str; 25] = [
+const FIELDS: [&str; 26] = [
     "spec.retention",
     "retention.default",
     "retention.thinAfter",
@@ -21,6 +21,7 @@ const FIELDS: [&str; 25] = [
     "retention.erase",
     "spec.limits",
     "limits.redact",
+    "limits.sampling",
     "spec.auth",
     "auth.access",
     "tenancy.namespaceSelector.matchLabels",

@@ -17,6 +17,7 @@ use crate::cluster::incidents::TenantIncidents;
 use crate::cluster::policy::at_least_an_hour;
 use crate::cluster::redaction::{DefaultRule, RedactRule};
 use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
+use crate::cluster::sampling::{Sampling, SamplingStrategy};
 use crate::cluster::span_metrics::TenantSpanMetrics;
 use crate::cluster::status::{SpanMetricsStatus, Usage};
 use crate::quantity::{Period, Size};
@@ -173,6 +174,14 @@ section! {
         /// Queries that run at once on a node. Default: the cluster's. Change: live.
         #[schemars(range(min = 1, max = 10000))]
         query_concurrency: Option<i32> = None,
+        /// Sampling at ingestion. Replaces the cluster's section, and {} keeps every trace. Default: the cluster's. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        sampling: Option<Sampling> = None,
+        /// Strategies for its SDKs, served by the cluster's receivers.jaeger. Replaces the cluster's list. Default: the cluster's.
+        /// Change: live.
+        #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        sampling_strategies: Option<Vec<SamplingStrategy>> = None,
         /// Rules that drop, hash or replace secrets before a span is stored. The cluster's rules apply too. Default: none.
         /// Change: live.
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]

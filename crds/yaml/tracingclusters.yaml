@@ -2740,6 +2740,100 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  sampling:
+                    description: "Sampling of each tenant at ingestion. Default: every trace is kept. Change: live."
+                    nullable: true
+                    properties:
+                      percent:
+                        description: "Percent of the traces that are kept. Default: 100. Change: live."
+                        format: double
+                        maximum: 100.0
+                        minimum: 0.001
+                        type: number
+                      spansPerSecond:
+                        description: "Spans per second that the cluster aims to keep of a tenant. With percent, the lower rate applies. Default: no target. Change: live."
+                        format: int64
+                        minimum: 1.0
+                        type: integer
+                    type: object
+                  samplingStrategies:
+                    description: "Strategies for the SDKs of each tenant, served by receivers.jaeger. Default: none. Change: live."
+                    items:
+                      description: A strategy for SDKs with Jaeger's remote sampler. The most specific one applies.
+                      properties:
+                        operation:
+                          description: "The name of the root spans that it applies to. Default: all. Change: live."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        percent:
+                          description: "A fixed percentage of the traces. Default: none. Change: live."
+                          format: double
+                          maximum: 100.0
+                          minimum: 0.0
+                          type: number
+                        service:
+                          description: "The service that it applies to. Default: all. Change: live."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        tracesPerSecond:
+                          description: "Traces per second that each operation should send; the cluster adapts the rate. Default: none. Change: live."
+                          format: double
+                          minimum: 0.001
+                          type: number
+                      type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .percent
+                        message: set one of tracesPerSecond and percent
+                        reason: FieldValueInvalid
+                        rule: has(self.tracesPerSecond) != has(self.percent)
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  savedQueries:
+                    description: "Saved queries for the readers of every tenant, who cannot change them. Default: none. Change: live."
+                    items:
+                      description: A saved query that readers can run, but cannot change.
+                      properties:
+                        id:
+                          description: "The end of its address, /?saved=ID. Default: the name. Change: live."
+                          maxLength: 200
+                          minLength: 1
+                          type: string
+                        name:
+                          description: "The name under which it is listed. Required. Change: live."
+                          maxLength: 200
+                          minLength: 1
+                          type: string
+                        query:
+                          description: "A TraceQL search or metrics query. Required. Change: live."
+                          maxLength: 4096
+                          minLength: 1
+                          type: string
+                        since:
+                          description: "Its time range, which ends now. Default: 1h. Change: live."
+                          maxLength: 35
+                          minLength: 2
+                          pattern: >-
+                            ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                          type: string
+                        views:
+                          description: "The restricted views whose readers also see it, each as the spans filter of its grant, or * for all. Default: only readers without a view. Change: live."
+                          items:
+                            maxLength: 4096
+                            minLength: 1
+                            type: string
+                          maxItems: 16
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - name
+                      - query
+                      type: object
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: atomic
                 type: object
                 x-kubernetes-validations:
                 - message: "redact has no value: set one, or remove the key"

@@ -36,7 +36,7 @@ const NODE_PACKAGES: &[&str] = &[
 /// A third-party program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Tool {
-    /// OpenTelemetry Collector with the OTLP receiver, batch processor, both OTLP exporters, the debug exporter and the
+    /// OpenTelemetry Collector with the OTLP receiver, the batch and filter processors, both OTLP exporters, the debug exporter and the
     /// bearer token extension.
     Collector,
     /// The Collector project's load generator.
@@ -218,7 +218,7 @@ impl Tool {
                 ]),
             ),
             // The number after the plus counts changes to the list of components.
-            Self::Collector => ("0.161.0+4", Source::CollectorBuilder),
+            Self::Collector => ("0.161.0+5", Source::CollectorBuilder),
             Self::Telemetrygen => (
                 go::COLLECTOR,
                 go(

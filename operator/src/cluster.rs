@@ -14,6 +14,7 @@ pub mod privacy;
 pub(crate) mod ratchet;
 pub(crate) mod remote_clusters;
 pub mod retention_rules;
+pub(crate) mod sampling;
 pub mod scanners;
 pub mod secrets;
 pub(crate) mod sizes;

@@ -151,6 +151,7 @@ pub fn validate(
     cluster.scanners = scanners::pool(&cluster, lookups)?;
     if !cluster.runs_0_7 {
         privacy::without_rules_of_0_7(&mut cluster.settings.limits);
+        crate::cluster::sampling::without_sampling(&mut cluster.settings.limits);
         incidents::without_topics_of_0_7(&mut cluster.settings.incidents);
     }
     cluster.settings.incidents.tenants = incidents::choices(&cluster, candidates);

@@ -5,6 +5,7 @@
 use kube::core::Rule;
 
 use super::redaction::{DefaultRule, RedactRule};
+use super::sampling::{Sampling, SamplingStrategy};
 use crate::classification::Classification;
 use crate::quantity::{Period, Size};
 use crate::rule::{INVALID, rule, rules, seconds};
@@ -117,6 +118,13 @@ section! {
         /// Queries of a tenant that run at once on a node. Default: the node's, 20. Change: live.
         #[schemars(range(min = 1, max = 10000))]
         query_concurrency: Option<i32> = None,
+        /// Sampling of each tenant at ingestion. Default: every trace is kept. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        sampling: Option<Sampling> = None,
+        /// Strategies for the SDKs of each tenant, served by receivers.jaeger. Default: none. Change: live.
+        #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        sampling_strategies: Vec<SamplingStrategy> = Vec::new(),
         /// The highest limits that a TracingTenant may set.
         maximum: MaximumLimits = MaximumLimits::default(),
         /// Rules that drop, hash or replace secrets before a span of any tenant is stored. Default: none. Change: live.

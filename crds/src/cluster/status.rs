@@ -468,6 +468,10 @@ part! {
         ingest_bytes_per_second: Option<i64>,
         /// Spans per second in the last minute.
         ingest_spans_per_second: Option<i64>,
+        /// The part of receivedSpans that sampling at ingestion has dropped.
+        sampled_out_spans: Option<i64>,
+        /// Percent of the tenant's traces that sampling at ingestion keeps now. A cluster has it only without multitenancy.
+        sampling_percent: Option<f64>,
         /// Bytes of blocks and indexes in the bucket.
         stored_bytes: Option<i64>,
         /// storedBytes with a unit, for display.

@@ -19,6 +19,7 @@ receivers:
   - gomod: go.opentelemetry.io/collector/receiver/otlpreceiver v0.161.0
 processors:
   - gomod: go.opentelemetry.io/collector/processor/batchprocessor v0.161.0
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/filterprocessor v0.161.0
 exporters:
   - gomod: go.opentelemetry.io/collector/exporter/otlpexporter v0.161.0
   - gomod: go.opentelemetry.io/collector/exporter/otlphttpexporter v0.161.0

@@ -32,6 +32,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["classifier", "conventions", "counts", "fingerprint", "model"],
     ),
     ("vivace-redaction", &["model", "query", "settings"]),
+    ("vivace-sampling", &["model", "settings"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),
     ("vivace-conventions", &[]),
@@ -240,11 +241,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "process",
             "query",
             "redaction",
+            "sampling",
             "search",
             "settings",
             "shard",
             "span-metrics",
             "telemetry",
+            "usage",
         ],
     ),
     (
@@ -305,6 +308,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "remote-clusters",
             "rollouts",
             "root-causes",
+            "sampling",
             "self-tracing",
             "settings",
             "span-metrics",
@@ -339,6 +343,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "remote-write",
             "rollouts",
             "root-causes",
+            "sampling",
             "search",
             "seeded-bugs",
             "self-tracing",
@@ -403,6 +408,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "vivace-sim",
         &[
+            "access",
             "backend",
             "catalog",
             "consensus",

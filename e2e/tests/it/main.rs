@@ -27,6 +27,7 @@
 //! | `two_regions` | two TracingClusters that are connected as the manual describes | both binaries, tools, root, Chromium |
 //! | `gitops` | the manual's folder on one Kubernetes, and after its loss on another | both binaries, tools, root |
 //! | `collector` | OpenTelemetry Collector and telemetrygen | the binary, tools |
+//! | `samplers` | the samplers of real SDKs, and the Collector's filter | the binary, tools, Go, Java and Maven |
 //! | `prometheus` | remote write of span metrics | the binary, tools |
 //! | `alerts` | each alert, on the metrics of its fault | the binary, tools |
 //! | `formats` | blocks read by pyarrow and DuckDB | the binary, tools |
@@ -69,6 +70,7 @@ mod real_node;
 mod rebuild;
 mod releases;
 mod s3;
+mod samplers;
 mod scenarios;
 mod self_tracing;
 mod several_clusters;

@@ -1233,6 +1233,7 @@ TenantUsage:
     growthMeasuredSeconds: {type: integer, format: int64, description: The time over which the growth was measured; below a day it is extrapolated.}
     retentionSeconds: {type: integer, format: int64}
     keptSeconds: {type: integer, format: int64, description: "How long spans stay at this growth: the retention, or less if a budget ends it."}
+    sampling: {$ref: "#/components/schemas/UsageSampling"}
     history: {$ref: "#/components/schemas/UsageHistory"}
     breakdown: {$ref: "#/components/schemas/UsageBreakdown"}
 ClusterUsage:
@@ -1257,6 +1258,15 @@ ReceivedUsage:
     bytes: {type: integer, format: int64}
     spansPerMinute: {type: integer, format: int64}
     bytesPerMinute: {type: integer, format: int64}
+    sampledOutSpans: {type: integer, format: int64, description: The part of the spans that sampling at ingestion has dropped. Absent if it is 0.}
+    sampledOutSpansPerMinute: {type: integer, format: int64}
+UsageSampling:
+  type: object
+  description: Absent unless the tenant samples at ingestion.
+  required: [percent]
+  properties:
+    percent: {type: number, description: The percentage of traces that is kept now.}
+    spansPerSecond: {type: integer, format: int64, description: The target. Absent with a fixed percentage.}
 SizeBudget:
   type: object
   required: [maxBytes, state, lastHourBytes]
@@ -1292,6 +1302,16 @@ UsageShare:
     bytes: {type: integer, format: int64}
     spans: {type: integer, format: int64, description: Absent for attributes.}
     services: {type: array, items: {$ref: "#/components/schemas/UsageShare"}, description: The services with the most bytes of an attribute.}
+    saving: {$ref: "#/components/schemas/UsageSaving"}
+UsageSaving:
+  type: object
+  description: Only for a span name or an attribute that one rule can drop.
+  required: [bytesPerDay, plateauBytes, kind, rule]
+  properties:
+    bytesPerDay: {type: integer, format: int64, description: Its part of the tenant's growth.}
+    plateauBytes: {type: integer, format: int64, description: Its part of the size at which the tenant levels off.}
+    kind: {type: string, enum: [CollectorFilter, Redact]}
+    rule: {type: string, description: "YAML: a processor of the OpenTelemetry Collector, or an entry of `redact`."}
 IngestStatus:
   type: object
   description: Covers only the node that answers.
@@ -1306,6 +1326,14 @@ IngestStatus:
     refused: {type: array, items: {$ref: "#/components/schemas/IngestRefusal"}, description: The most recent first.}
     notices: {type: [array, "null"], items: {type: string}, description: The node's notices; null where there are several tenants.}
     thinnedBeforeMs: {type: integer, format: int64, description: Unix milliseconds before which thinning may have deleted spans.}
+    sampling: {$ref: "#/components/schemas/IngestSampling"}
+IngestSampling:
+  type: object
+  description: Absent unless the tenant samples at ingestion, or has done so since the node's start.
+  required: [percent, sampled_out_spans]
+  properties:
+    percent: {type: number, description: The percentage of traces that is kept now.}
+    sampled_out_spans: {type: integer, format: int64, description: The received spans that were acknowledged and dropped.}
 IngestReceiver:
   type: object
   required: [transport, address, spans]

@@ -170,6 +170,8 @@ limits:
   defaults:
     # ingest_rate: 30MB # decompressed bytes per second, shared equally by the nodes; above it 429. Absent: 30MB with multitenancy, else no limit
     ingest_burst: 64MiB
+    # sampling: {percent: 10, spans_per_second: 5000} # at ingestion; either is enough. Dropped traces are lost, failed ones too
+    # sampling_strategies: [{traces_per_second: 1}, {service: shop, operation: GET /pay, percent: 100}] # for Jaeger's remote sampler
     trace_bytes_max: 10MB # from half of it on, attribute values are cut to 2KiB
     trace_spans_max: 50000
     live_traces_max: 100000 # per shard

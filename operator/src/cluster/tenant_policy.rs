@@ -91,6 +91,8 @@ pub(super) fn problem(patch: &LimitsPatch) -> Option<String> {
         "trace_bytes_max" => "limits.maxTraceBytes",
         "search_range_max" => "limits.maxSearchRange",
         "retention_bytes_max" => "retention.maxBytes",
+        other if other.starts_with("sampling_strategies") => "limits.samplingStrategies",
+        other if other.starts_with("sampling") => "limits.sampling",
         other => return Some(format!("{other}: {message}")),
     };
     Some(format!("spec.{field}: {message}"))

@@ -137,6 +137,8 @@ pub(crate) fn resolve(
         max_search_range: written.max_search_range,
         query_concurrency: written.query_concurrency,
         classification: written.classification,
+        sampling: written.sampling,
+        sampling_strategies: Some(written.sampling_strategies),
         redact: Vec::new(),
         redact_disabled: Some(written.redact_disabled),
     };
@@ -443,6 +445,8 @@ fn limits(written: &TenantLimits) -> Result<LimitsPatch, (&'static str, String)>
         search_range_max: range.map_err(|message| ("maxSearchRange", message))?,
         queries_concurrent_max: count(written.query_concurrency),
         redact_disabled: written.redact_disabled.as_deref().map(privacy::disabled_in_settings),
+        sampling: written.sampling.as_ref().map(super::sampling::at_ingestion),
+        sampling_strategies: written.sampling_strategies.as_deref().map(super::sampling::strategies),
         classification: classification.map_err(|message| ("classification", message))?,
         ..LimitsPatch::default()
     })

@@ -79,6 +79,8 @@ fn totals(usage: &Usage, max_bytes: Option<&Size>, conditions: &[Condition]) -> 
             bytes: count(usage.received_bytes),
             spans_per_minute: 60 * count(usage.ingest_spans_per_second),
             bytes_per_minute: 60 * count(usage.ingest_bytes_per_second),
+            sampled_out_spans: count(usage.sampled_out_spans),
+            ..Received::default()
         },
         stored_spans: count(usage.stored_spans),
         stored_bytes: count(usage.stored_bytes),
@@ -122,6 +124,14 @@ pub fn from_statuses(cluster: Option<&TracingCluster>, tenants: &[TracingTenant]
             .into_iter()
             .filter_map(|totals| totals?.budget.filter(|of| of.state == BudgetState::Enforced));
         let usage = TenantUsage {
+            sampling: status
+                .usage
+                .as_ref()?
+                .sampling_percent
+                .map(|percent| ::usage::Sampling {
+                    percent,
+                    spans_per_second: None,
+                }),
             kept_seconds: enforced
                 .filter_map(|budget| budget.holds_seconds)
                 .fold(retention_seconds, u64::min),

@@ -1,4 +1,4 @@
-//! Compares the limits that each tenant has before and after an edit: retention, redaction, and the limits on senders.
+//! Compares the limits that each tenant has before and after an edit: retention, sampling, redaction, and the limits on senders.
 //!
 //! No sentence quotes a query or a pattern, which may spell a secret.
 
@@ -11,6 +11,7 @@ use serde_json::json;
 use settings::access::ANY_TENANT;
 use settings::listen::SINGLE_TENANT;
 use settings::redaction::with_defaults;
+use settings::sampling::{Goal, goal_of};
 use settings::{ByteSize, Limits, RedactRule};
 
 use super::{Effect, Finding, fields, wildcard};
@@ -83,7 +84,52 @@ fn of_limits(old: &Limits, new: &Limits, is_multitenant: bool) -> Vec<Finding> {
     let unjudged = rules
         .any(|query| selects_otherwise(query, old, new))
         .then(|| Effect::Unjudged.of("keep or erase may select other traces by the new classification or prices"));
-    deleted.chain(ended).chain(unjudged).chain(of_table).collect()
+    let sampled = sampled_out(old, new);
+    deleted
+        .chain(sampled)
+        .chain(ended)
+        .chain(unjudged)
+        .chain(of_table)
+        .collect()
+}
+
+/// The new traces that are lost because a sampling rate falls.
+fn sampled_out(old: &Limits, new: &Limits) -> Vec<Finding> {
+    let mut lost = Vec::new();
+    let (percent, former) = (new.sampling.percent_max(), old.sampling.percent_max());
+    if percent < former {
+        lost.push(format!(
+            "new traces that sampling drops, failed ones too: it keeps {percent} % instead of {former} %"
+        ));
+    }
+    let is_lowered = |target: &u64| old.sampling.spans_per_second.is_none_or(|former| *target < former);
+    if let Some(target) = new.sampling.spans_per_second.filter(is_lowered) {
+        lost.push(format!(
+            "new traces that sampling drops beyond {target} spans per second, failed ones too"
+        ));
+    }
+    if lowers_a_strategy(old, new) {
+        lost.push("new traces that SDKs may no longer send under the sampling strategies".to_owned());
+    }
+    lost.into_iter().map(|what| Effect::DataDeleted.of(what)).collect()
+}
+
+/// Whether any operation may get a lower rate. One without a strategy has that of the static file, which is not known here.
+fn lowers_a_strategy(old: &Limits, new: &Limits) -> bool {
+    let all = || old.sampling_strategies.iter().chain(&new.sampling_strategies);
+    let services = BTreeSet::from_iter(all().map(|one| one.service.as_deref()).chain([None]));
+    let operations = BTreeSet::from_iter(all().map(|one| one.operation.as_deref()).chain([None]));
+    let is_lowered =
+        |service, operation| match [old, new].map(|limits| goal_of(&limits.sampling_strategies, service, operation)) {
+            [_, Some(Goal::Percent(100.0))] | [None, None] | [Some(Goal::Percent(0.0)), _] => false,
+            [Some(Goal::Percent(old)), Some(Goal::Percent(new))]
+            | [Some(Goal::TracesPerSecond(old)), Some(Goal::TracesPerSecond(new))] => new < old,
+            _ => true,
+        };
+    let mut pairs = services
+        .iter()
+        .flat_map(|service| operations.iter().map(move |operation| (service, operation)));
+    pairs.any(|(service, operation)| is_lowered(*service, *operation))
 }
 
 /// The stored data that becomes due for deletion.

@@ -4,11 +4,12 @@
 //! every reconciliation. Counts are exact once no spans arrive.
 
 use ::usage::text::{bytes, period};
-use ::usage::{BudgetState, Report, Totals};
+use ::usage::{BudgetState, Report, Sampling, Totals};
 use crds::ConditionType;
 use crds::cluster::status::Usage;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use settings::listen::SINGLE_TENANT;
 
 use super::Conditions;
 use super::conditions::UNSEEN;
@@ -38,7 +39,7 @@ pub(super) fn steady_count(former: Option<i64>, reported: u64, tolerance: f64) -
     ) as i64
 }
 
-fn figures(totals: &Totals, former: &Usage) -> Usage {
+fn figures(totals: &Totals, sampling: Option<Sampling>, former: &Usage) -> Usage {
     let received = &totals.received;
     let (fine, coarse) = if received.bytes_per_minute == 0 {
         (0.0, 0.0)
@@ -58,6 +59,10 @@ fn figures(totals: &Totals, former: &Usage) -> Usage {
         received_spans: Some(steady_count(former.received_spans, received.spans, coarse)),
         ingest_bytes_per_second: rate(former.ingest_bytes_per_second, received.bytes_per_minute),
         ingest_spans_per_second: rate(former.ingest_spans_per_second, received.spans_per_minute),
+        // A merge patch removes no field, so both are written from the first sampling on.
+        sampled_out_spans: (sampling.is_some() || received.sampled_out_spans > 0 || former.sampled_out_spans.is_some())
+            .then(|| steady_count(former.sampled_out_spans, received.sampled_out_spans, coarse)),
+        sampling_percent: (sampling.map(|sampling| sampling.percent)).or(former.sampling_percent.map(|_| 100.0)),
         stored_bytes: Some(stored),
         stored: Some(bytes(stored.unsigned_abs())),
         stored_spans: Some(steady_count(former.stored_spans, totals.stored_spans, fine)),
@@ -82,7 +87,9 @@ pub(super) fn update(
         Some(tenant) => Some(report.tenants.get(tenant).map_or(&nothing, |usage| &usage.totals)),
         None => report.cluster.as_ref().map(|cluster| &cluster.totals),
     });
-    let usage = totals.map(|totals| figures(totals, &former.cloned().unwrap_or_default()));
+    let only_tenant = (!cluster.settings.tenancy.multitenancy_enabled).then_some(SINGLE_TENANT);
+    let sampling = report(observed).and_then(|report| report.tenants.get(tenant.or(only_tenant)?)?.sampling);
+    let usage = totals.map(|totals| figures(totals, sampling, &former.cloned().unwrap_or_default()));
     let usage = usage.or(former.cloned());
     let Some(max) = tenant.map_or(limits.retention_bytes_max, |tenant| {
         limits.of(tenant).retention_bytes_max

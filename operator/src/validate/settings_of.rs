@@ -227,6 +227,8 @@ pub(super) fn spec_field(field: &str) -> String {
             "spec.retention.maxBytesPerTenant",
         ),
         ("limits.defaults.retention", "spec.retention.default"),
+        ("limits.defaults.sampling_strategies", "spec.limits.samplingStrategies"),
+        ("limits.defaults.sampling", "spec.limits.sampling"),
         ("limits.defaults.search_range_max", "spec.limits.maxSearchRange"),
         ("retention.delete_grace", "spec.retention.deleteGrace"),
         ("span_metrics.interval", "spec.spanMetrics.interval"),

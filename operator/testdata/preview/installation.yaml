@@ -40,6 +40,8 @@ cluster:
     redactKeySecretName: redact-key
     redact: [{attribute: user.email}, {pattern: "pin-[0-9]+"}, {named: card-numbers}]
     prices: [{model: "*", input: 1, output: 2}]
+    sampling: {percent: 50, spansPerSecond: 5000}
+    samplingStrategies: &strategies [{tracesPerSecond: 2}, {service: web, operation: pay, percent: 50}]
     classification: &classification
       rules: [{name: ping, match: {name: [ping]}, set: {role: health_check}}]
   clientTls: {caSecretRef: {name: ca}, clientCaRef: {name: clients}, issuerRef: {name: clients}}
@@ -103,6 +105,8 @@ tenant:
   retention: {default: 60d, thinAfter: 16d, keep: ["{ span:failed = true }"], keepPercent: 20, erase: ["{ span.card != nil }"], maxBytes: 1Ti}
   limits:
     ingestBytesPerSecond: 50M
+    sampling: {percent: 20, spansPerSecond: 1000}
+    samplingStrategies: *strategies
     redact: [{attribute: user.name}, {pattern: "key-[0-9]+"}, {named: known-tokens}]
     classification: *classification
   incidents: {receivers: [oncall]}

@@ -58,6 +58,10 @@ const MORE: &[&str] = &[
     "{storage: {type: GCS, s3: null, gcs: {bucket: traces}}, scanners: {credentials: {mode: WorkloadIdentity}}}",
     "{storage: {type: Azure, s3: null, azure: {account: acme, container: traces}}, scanners: {credentials: {mode: NodeIdentity}}}",
     "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
+    "{limits: {samplingStrategies: [{percent: 5}]}}",
+    "{limits: {samplingStrategies: [{tracesPerSecond: 5}]}}",
+    "{clusterRef: {name: main}, limits: {samplingStrategies: [{percent: 5}]}}",
+    "{clusterRef: {name: main}, limits: {samplingStrategies: [{tracesPerSecond: 5}]}}",
     "{backup: {storage: {type: GCS, gcs: {bucket: safe}, credentials: {secretRef: {name: a}}}}}",
     "{backup: {storage: {type: Azure, azure: {account: safe, container: safe}, credentials: {secretRef: {name: a}}}}}",
     "{replicas: 5, tls: {mode: Secret, secretRef: {name: a}}, clientTls: {mode: Secret, secretRef: {name: a}}, \

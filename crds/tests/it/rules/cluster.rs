@@ -5,6 +5,11 @@ use super::{Case, changed, created};
 /// Each spec here is combined with [`super::S3`] unless it has a storage of its own.
 pub(super) const CLUSTER: &[Case] = &[
     created(
+        "spec.limits.samplingStrategies[0].percent: set one of",
+        "{limits: {sampling: {percent: 0.5}, samplingStrategies: [{tracesPerSecond: 1}]}}",
+        "{limits: {samplingStrategies: [{tracesPerSecond: 1, percent: 5}]}}",
+    ),
+    created(
         "spec.backup.storage.s3: s3 goes",
         "{backup: {storage: {type: S3, s3: {bucket: safe}}}}",
         "{backup: {storage: {type: S3}}}",

@@ -3,6 +3,11 @@
 use super::{Case, changed, created};
 
 pub(super) const TENANT: &[Case] = &[
+    created(
+        "spec.limits.samplingStrategies[0].percent: set one of",
+        "{clusterRef: {name: main}, limits: {samplingStrategies: [{tracesPerSecond: 0.5}, {service: a, percent: 5}]}}",
+        "{clusterRef: {name: main}, limits: {samplingStrategies: [{service: a}]}}",
+    ),
     changed(
         "spec.limits.redact: omitting the rules",
         "{clusterRef: {name: main}, limits: {redact: [{attribute: password}]}}",

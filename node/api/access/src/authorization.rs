@@ -14,7 +14,7 @@ use crate::identity::Identity;
 use crate::policy::{ActiveGrant, Policy};
 use crate::remote_clusters::REMOTE_GRANTS_HEADER;
 use crate::tenant::{TENANT_HEADER, Tenancy};
-use crate::{Access, AccessRequest, LOCKED, REFUSED, Sender, WOULD_REFUSE, labels, view};
+use crate::{Access, AccessRequest, LOCKED, REFUSED, SALVAGE_HEADER, Sender, WOULD_REFUSE, labels, view};
 use api_error::{ApiError, Kind};
 use net::client_identity::Client;
 
@@ -64,6 +64,21 @@ impl Access {
         self.authorize_sender(tenancy, request, Intent::Other).await
     }
 
+    /// The sender that may get its tenant's sampling strategies. These reveal names and traffic, so the caller needs a credential
+    /// wherever readers do, even if an anonymous grant may write.
+    pub async fn authorize_strategies(&self, tenancy: &Tenancy, request: AccessRequest<'_>) -> Option<Sender> {
+        let lacks_credential = self.policy.load().as_ref().is_some_and(|policy| {
+            let presented = credential::presented_token(request.headers, &policy.token_headers);
+            let is_anonymous = matches!(presented, Ok(None)) && policy.certificate(request.client).is_none();
+            is_anonymous && policy.settings.mode.protects_reads()
+        });
+        if lacks_credential {
+            return None;
+        }
+        let authorized = self.authorize_sender(tenancy, request, Intent::Other).await;
+        authorized.ok().map(|(sender, _)| sender)
+    }
+
     async fn authorize_sender(
         &self,
         tenancy: &Tenancy,
@@ -82,7 +97,12 @@ impl Access {
             None => (false, self.tenant_without_grant(tenancy, request.headers)?),
         };
         tenancy.check_ignored_header(request.headers)?;
-        Ok((Sender { tenant, resource }, is_ambient))
+        let sender = Sender {
+            tenant,
+            resource,
+            is_salvaging: request.headers.contains_key(SALVAGE_HEADER),
+        };
+        Ok((sender, is_ambient))
     }
 
     /// The tenant of a sender that is accepted although no grant decides it.
@@ -152,7 +172,7 @@ impl Access {
                 remote_grants = grant.remote_grants(&tenants);
                 return Ok(None);
             }
-            // Samplers have the role `write`, and name no tenant: strategies are the same for all.
+            // Samplers have the role `write`, and name no tenant: the static strategies are the same for all.
             if !is_read {
                 return Ok(None);
             }

@@ -86,11 +86,16 @@ impl std::fmt::Debug for AccessRequest<'_> {
     }
 }
 
+/// Marks the requests of `vivace salvage`. Their spans were acknowledged once, and are never sampled again.
+pub const SALVAGE_HEADER: &str = "x-vivace-salvage";
+
 /// The tenant for which spans are sent, and the attributes that the sender's grant fixes.
 #[derive(Debug, Clone)]
 pub struct Sender {
     pub tenant: TenantId,
     pub resource: Option<view::FixedResource>,
+    /// The request has [`SALVAGE_HEADER`], so its spans are not sampled.
+    pub is_salvaging: bool,
 }
 
 /// A node's access control: its active policy.

@@ -6,7 +6,7 @@
 //! path.
 //!
 //! The cheapest checks run first, so that a refused request costs little: credential and tenant, admission, size as
-//! sent, decompressed size, rate.
+//! sent, decompressed size, rate. Sampling comes just before the rate limit, which counts only the spans that are kept.
 
 mod converted;
 pub(crate) mod cors;
@@ -19,7 +19,6 @@ mod logs;
 pub mod otlp_grpc;
 pub mod otlp_http;
 pub mod sampling;
-mod sampling_rates;
 mod signals;
 pub(crate) mod xray;
 pub(crate) mod zipkin;
@@ -27,6 +26,7 @@ pub(crate) mod zipkin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ::sampling::request::RequestRates;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use compat::Converted;
@@ -44,6 +44,7 @@ use backend::api_error::{ApiError, Kind};
 use backend::ingest::{Ingest, IngestOutcome, is_tenant_limit};
 use context::NodeContext;
 use context::redactors::Redactors;
+use context::sampler::Sampler;
 use net::Received;
 use net::admission::{InFlight, Permit, RateLimiter};
 use net::body::{BodyLimits, collect};
@@ -68,6 +69,7 @@ pub struct Receiver {
     pub(crate) access: Arc<Access>,
     pub(crate) limits: Arc<ArcSwap<LimitSettings>>,
     redaction: Arc<Redactors>,
+    sampler: Arc<Sampler>,
     span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
     pub(crate) in_flight: Arc<InFlight>,
     pub(crate) rates: RateLimiter,
@@ -107,6 +109,7 @@ impl Receiver {
             access: Arc::clone(&context.access),
             limits: Arc::clone(&context.limits),
             redaction: Arc::clone(&context.redaction),
+            sampler: Arc::clone(&context.sampler),
             span_metrics: Arc::clone(&context.span_metrics),
             in_flight: InFlight::new(context.budgets.in_flight.bytes()),
             rates: RateLimiter::default(),
@@ -198,7 +201,7 @@ impl Receiver {
         Ok(outcome)
     }
 
-    /// Applies the tenant's rate limit to an OTLP request, redacts it, stores it and counts it.
+    /// Samples an OTLP request, applies the tenant's rate limit, redacts it, stores it and counts it.
     async fn store(
         &self,
         transport: &'static str,
@@ -210,6 +213,12 @@ impl Receiver {
             return Ok(IngestOutcome::default());
         }
         let (tenant, bytes) = (&sender.tenant, message.len());
+        let mut rates = match sender.is_salvaging {
+            true => RequestRates::default(),
+            false => self.sampler.rates_for(sender),
+        };
+        let (message, sampled_out_spans) = self.sample(&mut rates, message).await?;
+        let kept_bytes = message.len();
         let (rate, burst) = {
             let limits = self.limits.load().of(tenant.as_str());
             let rate = limits.ingest_rate_where(self.tenancy.is_multitenant());
@@ -219,14 +228,18 @@ impl Receiver {
             // The burst is not divided among nodes, so a request that one node would accept is not refused in a
             // cluster.
             let part = rate.bytes().div_ceil(self.ingest.gateways() as u64);
-            self.rates.take(tenant, bytes, part, burst, self.clock.monotonic())?;
+            self.rates
+                .take(tenant, kept_bytes, part, burst, self.clock.monotonic())?;
         }
         let (message, outlines) = self
-            .edit(sender, message, permit)
+            .edit(sender, message, rates, permit)
             .await
             .inspect_err(|refusal| self.count_shed(refusal))?;
         let outcome = self.ingest.ingest(tenant.clone(), message).await;
         let mut outcome = outcome.inspect_err(|refusal| self.count_shed(refusal))?;
+        outcome.accepted_spans += sampled_out_spans;
+        outcome.sampled_out_spans = sampled_out_spans;
+        outcome.sampled_out_bytes = bytes.saturating_sub(kept_bytes) as u64;
         if outlines > 0 {
             outcome.rejected_spans += outlines;
             self.metrics

@@ -7,6 +7,8 @@ pub const OLDEST_PEER: u32 = 4;
 pub const NEWEST: u32 = 5;
 /// The level from which nodes accept scanners.
 pub const SCANNERS: u32 = 5;
+/// The level from which spans are sampled at ingestion, and the ring holds sampling rates and strategies.
+pub const SAMPLING: u32 = 5;
 /// The level from which a program takes part in the flush of stopping nodes. Nothing is stored, so the ring need not have it.
 pub const ORDERLY_STOP: u32 = 5;
 

@@ -1,10 +1,13 @@
 //! The spans that an acknowledged request stored, and those that it lost to errors.
 
-/// The outcome of a request that was acknowledged: everything accepted is durable.
+/// The outcome of a request that was acknowledged: everything accepted is durable, unless it was sampled out.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IngestOutcome {
-    /// Spans stored, now or by an earlier copy of the same batch.
+    /// Spans stored, now or by an earlier copy of the same batch, and those that were sampled out.
     pub accepted_spans: u64,
+    /// The accepted spans that sampling at ingestion has dropped, and their bytes.
+    pub sampled_out_spans: u64,
+    pub sampled_out_bytes: u64,
     /// Spans rejected individually, which `partial_success` reports to the client.
     pub rejected_spans: u64,
     /// Why the first rejected span was rejected, or a warning. Empty if there is neither.

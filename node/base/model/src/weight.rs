@@ -1,16 +1,19 @@
-//! Adjusted counts: how many spans a span stands for after its sender's sampling.
+//! Adjusted counts: how many spans a span stands for after sampling.
 //!
 //! Senders that sample by OpenTelemetry's rules write the rejection threshold into `tracestate`
 //! (<https://opentelemetry.io/docs/specs/otel/trace/tracestate-probability-sampling/>). A rate that a sender states in an
 //! attribute is added to `tracestate` at ingestion, as [`Rates`]. So a stored span's weight does not depend on any setting.
+//! Sampling at ingestion adds its rate there too. It is independent of the sender's sampling, so the two weights multiply.
 //!
 //! Weights are fixed-point integers, so that sums do not depend on their order.
 
 mod rates;
 mod rows;
+mod schedule;
 
-pub use self::rates::{JAEGER_RATE_KEY, Rates};
+pub use self::rates::{ASSUMED_RATE_KEY, JAEGER_RATE_KEY, REMOTE_SAMPLER_RATE_KEY, Rates, TRACE_RATE_KEYS};
 pub use self::rows::RowWeights;
+pub use self::schedule::Schedule;
 
 /// The fixed-point weight of an unsampled span.
 pub const ONE: u64 = 1 << 14;
@@ -21,8 +24,30 @@ const _: () = assert!(HEAVIEST.checked_mul(u32::MAX as u64).is_some());
 /// Hex digits of a rejection threshold; a shorter one omits trailing zeros.
 const THRESHOLD_DIGITS: usize = 14;
 
-/// The weight that a `tracestate` gives to its own span. A span that states its sampling in several ways is weighted once.
+/// The weight that a `tracestate` gives to its own span.
 pub fn of_trace_state(trace_state: &[u8]) -> Option<u64> {
+    with_ingest_rate(of_sender(trace_state), trace_state)
+}
+
+/// Multiplies a weight from the sender's sampling by that of sampling at ingestion. `None` if the span has neither.
+pub fn with_ingest_rate(of_sender: Option<u64>, trace_state: &[u8]) -> Option<u64> {
+    match of_ingest(trace_state) {
+        Some(of_ingest) => Some(product(of_sender.unwrap_or(ONE), of_ingest)),
+        None => of_sender,
+    }
+}
+
+fn of_ingest(trace_state: &[u8]) -> Option<u64> {
+    of_probability(Rates::read(trace_state)?.at_ingest?)
+}
+
+fn product(one: u64, other: u64) -> u64 {
+    let parts = (u128::from(one) * u128::from(other) + u128::from(ONE / 2)) / u128::from(ONE);
+    u64::try_from(parts).unwrap_or(HEAVIEST).min(HEAVIEST)
+}
+
+/// A span that states its sender's sampling in several ways is weighted once.
+fn of_sender(trace_state: &[u8]) -> Option<u64> {
     of_threshold(trace_state).or_else(|| {
         let rates = Rates::read(trace_state)?;
         of_probability(rates.of_span.or(rates.of_trace)?)
@@ -77,6 +102,11 @@ mod tests {
     fn thresholds_are_parsed_as_specified() {
         for (text, expected) in [
             ("ot=th:8", Some(2.0)),
+            ("vivace=ingest:0.1", Some(10.0)),
+            ("vivace=ingest:0.1,ot=th:8", Some(20.0)),
+            ("vivace=span:0.001;ingest:0.1", Some(10_000.0)),
+            ("vivace=ingest:0.1,ot=th:c;rv:bfffffffffffff", Some(10.0)),
+            ("vivace=ingest:0.1,ot=th:ffffffffffffff", Some(262_144.0)),
             ("ot=th:c;rv:d29d6a7215ced0", Some(4.0)),
             ("ot=th:c;rv:c0000000000000", Some(4.0)),
             ("ot=th:c;rv:bfffffffffffff", None),

@@ -40,6 +40,7 @@ pub mod redaction;
 pub mod remote_clusters;
 mod restart;
 pub mod retention_rules;
+pub mod sampling;
 pub mod scanners;
 mod schema;
 mod section;

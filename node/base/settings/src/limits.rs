@@ -15,6 +15,7 @@ use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
 use crate::redaction::{self, NamedRule, RedactRule};
 use crate::retention_rules::{inherit_erase, inherit_keep};
+use crate::sampling::{self, IngestSampling, SamplingStrategy};
 use crate::section::{limits, named, section};
 
 /// The minimum retention. A wrong unit ("14s" for "14d") would delete everything, and compaction cannot honour less than an
@@ -52,6 +53,12 @@ limits! {
         /// Decompressed OTLP bytes that may arrive at once above the rate, at each node, if a rate applies. A larger single
         /// request is refused permanently, so the default equals the largest accepted request.
         ingest_burst: ByteSize = ByteSize::mib(64),
+        /// Sampling at ingestion, which keeps or drops whole traces before they are stored. A tenant's section replaces the
+        /// default one, and `{}` keeps every trace.
+        sampling: IngestSampling = IngestSampling::default() => #[serde(skip_serializing_if = "is_unset")],
+        /// The strategies for SDKs with Jaeger's remote sampler. Each has `traces_per_second` or `percent`, and optionally
+        /// `service` and `operation`. The most specific one applies. A tenant's list replaces the default one.
+        sampling_strategies: Vec<SamplingStrategy> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// Bytes one trace may hold before further spans of it are refused, and beyond which trace by id (v1) answers 422. From
         /// half of it on, attribute values are cut to 2 KiB.
         /// Repeated messages of LLM calls count once, unless the limit is below its default.
@@ -215,6 +222,27 @@ impl LimitSettings {
     pub fn classification(&self, tenant: &str) -> &Classification {
         let own = self.tenants.get(tenant).and_then(|patch| patch.classification.as_ref());
         own.unwrap_or(&self.defaults.classification)
+    }
+
+    /// The tenant's effective `sampling`, likewise.
+    pub fn sampling(&self, tenant: &str) -> &IngestSampling {
+        let own = self.tenants.get(tenant).and_then(|patch| patch.sampling.as_ref());
+        own.unwrap_or(&self.defaults.sampling)
+    }
+
+    /// The tenant's effective `sampling_strategies`, likewise.
+    pub fn sampling_strategies(&self, tenant: &str) -> &[SamplingStrategy] {
+        let own = self
+            .tenants
+            .get(tenant)
+            .and_then(|patch| patch.sampling_strategies.as_ref());
+        own.unwrap_or(&self.defaults.sampling_strategies)
+    }
+
+    /// Whether any tenant has `sampling_strategies`.
+    pub fn has_sampling_strategies(&self) -> bool {
+        let mut own = self.tenants.values().flat_map(|patch| &patch.sampling_strategies);
+        !self.defaults.sampling_strategies.is_empty() || own.any(|strategies| !strategies.is_empty())
     }
 
     /// Each list of `redact` as written, with the path of its section. The default one comes first.
@@ -421,6 +449,8 @@ impl Limits {
                 problems.add(field, format!("has more than {RULES_MAX} queries: join some with ||"));
             }
         }
+        self.sampling.check(problems);
+        sampling::check_strategies(&self.sampling_strategies, problems);
         prices::check(&self.prices, problems);
         self.classification.check(problems);
         problems.at_least("search_range_max", self.search_range_max, Period::minutes(1));

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::classification::Classification;
 use crate::redaction::inherit;
+use crate::sampling::IngestSampling;
 use crate::{ByteSize, LimitSettings, Limits, LimitsPatch, Period, RedactRule};
 
 /// A tenant's id, or `None` for the defaults.
@@ -38,6 +39,9 @@ pub struct Policy {
     /// Whether the scope has its own `classification`, on which the matches of `keep` and `erase` may depend.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_classification: bool,
+    /// A tenant's own `sampling`, without which it would be sampled as the defaults say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sampling: Option<IngestSampling>,
     /// From `limits.tenant_holders`. An entry of the tenant without a holder ends the stored one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder: Option<String>,
@@ -67,6 +71,7 @@ impl Policy {
             redact: own.redact.clone().unwrap_or_default(),
             is_erasing: own.erase.as_ref().is_some_and(|erase| !erase.is_empty()),
             has_classification: own.classification.is_some(),
+            sampling: own.sampling.clone(),
             holder: None,
         })
     }
@@ -83,7 +88,7 @@ impl Policy {
         take!(
             retention: "retention", retention_bytes_max: "retention_bytes_max", thin_after: "thin_after", has_keep: "keep",
             keep_percent: "keep_percent", redact: "redact", is_erasing: "erase", has_classification: "classification",
-            holder: "holder"
+            sampling: "sampling", holder: "holder"
         );
         self
     }
@@ -101,6 +106,13 @@ impl Policy {
         }
         if base.says_what_stays() && self.keep_percent > Some(base.sample_percent()) {
             patch.keep_percent = Some(self.keep_percent);
+        }
+        if let Some(own) = self
+            .sampling
+            .as_ref()
+            .filter(|own| base.sampling.may_keep_less_than(own))
+        {
+            patch.sampling = Some(own.or_more(&base.sampling));
         }
         if self.redact.iter().any(|rule| !base.redact.contains(rule)) {
             patch.redact = Some(inherit(&base.redact, &self.redact));

@@ -59,7 +59,8 @@ section! {
 }
 
 section! {
-    /// Jaeger's remote sampling. The strategies are the same for all tenants.
+    /// Jaeger's remote sampling. These static strategies are the same for all tenants, and `sampling_strategies` in `limits`
+    /// takes precedence over them.
     pub struct SamplingSettings {
         /// Strategies as JSON; Jaeger uses 5778.
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -30,13 +30,24 @@ pub struct TenantIngest {
     pub requests: u64,
     /// Spans that were accepted, by transport.
     pub spans: BTreeMap<&'static str, u64>,
+    /// Those of them that sampling at ingestion has dropped.
+    pub sampled_out_spans: u64,
     /// Decompressed bytes of those requests.
     pub bytes: u64,
     /// When the last span was accepted, in Unix milliseconds; 0: never.
     pub last_unix_ms: u64,
     pub refused: BTreeMap<Reason, Refused>,
-    /// The number, spans and bytes of the latest slots, each at its number modulo the length.
-    recent: [(u64, u64, u64); SLOTS + 1],
+    /// The latest slots, each at its number modulo the length.
+    recent: [Slot; SLOTS + 1],
+}
+
+/// The traffic of [`SLOT_MS`].
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+struct Slot {
+    number: u64,
+    spans: u64,
+    sampled_out_spans: u64,
+    bytes: u64,
 }
 
 /// The reason for a refusal, as a metric label, and whether it applied to single spans or to whole requests.
@@ -70,8 +81,16 @@ impl IngestStats {
             stats.bytes += bytes as u64;
             let number = unix_ms / SLOT_MS;
             let slot = &mut stats.recent[(number % (SLOTS as u64 + 1)) as usize];
-            let (_, spans, known) = if slot.0 == number { *slot } else { (number, 0, 0) };
-            *slot = (number, spans + outcome.accepted_spans, known + bytes as u64);
+            if slot.number != number {
+                *slot = Slot {
+                    number,
+                    ..Slot::default()
+                };
+            }
+            slot.spans += outcome.accepted_spans;
+            slot.sampled_out_spans += outcome.sampled_out_spans;
+            slot.bytes += bytes as u64;
+            stats.sampled_out_spans += outcome.sampled_out_spans;
             if outcome.accepted_spans > 0 {
                 *stats.spans.entry(transport).or_default() += outcome.accepted_spans;
                 stats.last_unix_ms = stats.last_unix_ms.max(unix_ms);
@@ -97,6 +116,7 @@ impl IngestStats {
         for stats in tenants.iter().filter_map(|tenant| known.get(tenant)) {
             sum.requests += stats.requests;
             sum.bytes += stats.bytes;
+            sum.sampled_out_spans += stats.sampled_out_spans;
             sum.last_unix_ms = sum.last_unix_ms.max(stats.last_unix_ms);
             for (transport, spans) in &stats.spans {
                 *sum.spans.entry(transport).or_default() += spans;
@@ -117,13 +137,15 @@ impl IngestStats {
         let received = wanted.map(|(tenant, stats)| {
             let last_minute = || {
                 let slots = stats.recent.iter();
-                slots.filter(|(number, ..)| (now.saturating_sub(SLOTS as u64)..now).contains(number))
+                slots.filter(|slot| (now.saturating_sub(SLOTS as u64)..now).contains(&slot.number))
             };
             let received = Received {
                 spans: stats.spans.values().sum(),
                 bytes: stats.bytes,
-                spans_per_minute: last_minute().map(|(_, spans, _)| spans).sum(),
-                bytes_per_minute: last_minute().map(|(.., bytes)| bytes).sum(),
+                spans_per_minute: last_minute().map(|slot| slot.spans).sum(),
+                bytes_per_minute: last_minute().map(|slot| slot.bytes).sum(),
+                sampled_out_spans: stats.sampled_out_spans,
+                sampled_out_spans_per_minute: last_minute().map(|slot| slot.sampled_out_spans).sum(),
             };
             (tenant.clone(), received)
         });

@@ -126,13 +126,15 @@ pub struct Metrics {
     pub received_bytes: TenantCounters<ReceiverLabels>,
     /// Spans of acknowledged requests, refused ones not counted.
     pub received_spans: TenantCounters<ReceiverLabels>,
+    /// Those of them that sampling at ingestion has dropped.
+    pub sampled_out_spans: TenantCounters<ReceiverLabels>,
     /// Spans of acknowledged requests that were rejected.
     pub discarded_spans: TenantCounters<DiscardLabels>,
     pub dropped_log_records: TenantCounters<DiscardLabels>,
     /// Attributes, events, links, keys and values that were dropped or truncated in accepted spans.
     pub cut: TenantCounters<DiscardLabels>,
     /// [`Metrics::received_bytes`] and [`Metrics::received_spans`] of all transports and tenants, and their requests,
-    /// from which the admin API derives rates.
+    /// from which the admin API derives rates. Spans that were sampled out are little load, and do not count.
     pub acknowledged: Acknowledged,
     /// Ingest statistics by tenant, with times and messages, for the status page.
     pub ingest_stats: IngestStats,
@@ -227,6 +229,7 @@ impl Metrics {
             request_duration,
             received_bytes: registry.add("receiver_bytes", "Decompressed OTLP bytes of acknowledged requests"),
             received_spans: registry.add("receiver_accepted_spans", "Spans acknowledged"),
+            sampled_out_spans: registry.add("receiver_sampled_out_spans", "Acknowledged spans that sampling at ingestion has dropped"),
             discarded_spans: registry.add("discarded_spans", "Spans named in partial_success as refused, by reason"),
             dropped_log_records: registry.add("receiver_dropped_log_records", "OTLP log records that are no event or exception of a span, by reason"),
             cut: registry.add("receiver_cut", "Parts of accepted spans that were cut, left out or repaired, by kind"),
@@ -295,10 +298,13 @@ impl Metrics {
             tenant: tenant.to_string(),
         };
         self.acknowledged.requests.fetch_add(1, Ordering::Relaxed);
-        self.acknowledged
-            .spans
-            .fetch_add(outcome.accepted_spans, Ordering::Relaxed);
-        self.acknowledged.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        let kept_spans = outcome.accepted_spans - outcome.sampled_out_spans;
+        self.acknowledged.spans.fetch_add(kept_spans, Ordering::Relaxed);
+        let kept_bytes = bytes as u64 - outcome.sampled_out_bytes;
+        self.acknowledged.bytes.fetch_add(kept_bytes, Ordering::Relaxed);
+        if outcome.sampled_out_spans > 0 {
+            self.sampled_out_spans.add(&labels, outcome.sampled_out_spans);
+        }
         self.received_bytes.add(&labels, bytes as u64);
         self.received_spans.add(&labels, outcome.accepted_spans);
         self.count_left_out(tenant, &outcome.reasons, &outcome.cut);
@@ -318,6 +324,7 @@ impl Metrics {
     pub fn retain_tenants(&self, keep: impl Fn(&str) -> bool) {
         self.received_bytes.retain(&keep);
         self.received_spans.retain(&keep);
+        self.sampled_out_spans.retain(&keep);
         self.discarded_spans.retain(&keep);
         self.dropped_log_records.retain(&keep);
         self.cut.retain(&keep);

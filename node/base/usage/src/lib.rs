@@ -1,8 +1,9 @@
 //! The usage report: the spans and bytes that each tenant sends and stores, and its size budget.
 //!
-//! Only types and their [`text`], shared by the node, the command line, the operator and its plugin. The JSON is that
+//! Only types, their [`text`] and their [`savings`], shared by the node, the command line, the operator and its plugin. The JSON is that
 //! of `/api/usage`; readers ignore unknown fields. Out of scope: computing the figures (`shard::usage`).
 
+pub mod savings;
 pub mod text;
 
 use std::collections::BTreeMap;
@@ -54,11 +55,27 @@ pub struct TenantUsage {
     pub retention_seconds: u64,
     /// How long spans stay at this growth: the retention, or less if a budget ends it.
     pub kept_seconds: u64,
+    /// Absent unless the tenant samples at ingestion.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sampling: Option<Sampling>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub breakdown: Option<Breakdown>,
 }
+
+/// A tenant's sampling at ingestion.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Sampling {
+    /// The percentage of traces that is kept now. Never NaN.
+    pub percent: f64,
+    /// The target; absent with a fixed percentage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spans_per_second: Option<u64>,
+}
+
+impl Eq for Sampling {}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -80,6 +97,15 @@ pub struct Received {
     pub bytes: u64,
     pub spans_per_minute: u64,
     pub bytes_per_minute: u64,
+    /// The part of the spans that sampling at ingestion has dropped.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub sampled_out_spans: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub sampled_out_spans_per_minute: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Received {
@@ -88,6 +114,10 @@ impl Received {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.spans_per_minute = self.spans_per_minute.saturating_add(other.spans_per_minute);
         self.bytes_per_minute = self.bytes_per_minute.saturating_add(other.bytes_per_minute);
+        self.sampled_out_spans = self.sampled_out_spans.saturating_add(other.sampled_out_spans);
+        self.sampled_out_spans_per_minute = self
+            .sampled_out_spans_per_minute
+            .saturating_add(other.sampled_out_spans_per_minute);
     }
 }
 
@@ -157,4 +187,7 @@ pub struct Share {
     /// The services with the most bytes of an attribute.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<Share>,
+    /// Only for a span name or an attribute that one rule can drop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saving: Option<savings::Saving>,
 }

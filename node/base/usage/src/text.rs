@@ -2,7 +2,8 @@
 
 use quoting::terminal;
 
-use crate::{Breakdown, Budget, BudgetState, Report, Share, Totals};
+use crate::savings::RuleKind;
+use crate::{Breakdown, Budget, BudgetState, Report, Sampling, Share, Totals};
 
 /// Longer names are cut.
 const NAME_CHARS_MAX: usize = 72;
@@ -56,6 +57,17 @@ impl Budget {
                 "{setting} ({max}) would delete more than a fifth of a tenant's data at once, which first waits for \
                  retention.large_drop_wait (a day by default). If that is a mistake, raise it meanwhile"
             )),
+        }
+    }
+}
+
+impl std::fmt::Display for Sampling {
+    /// Continues a sentence that begins with the tenant.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "samples at ingestion and keeps {} % of its traces", self.percent)?;
+        match self.spans_per_second {
+            Some(target) => write!(f, ", for a target of {target} spans per second"),
+            None => Ok(()),
         }
     }
 }
@@ -127,6 +139,9 @@ pub fn report(report: &Report, rows_max: usize) -> String {
         rows.push(row(name, &usage.totals, Some(usage.kept_seconds)));
         let problem = usage.totals.budget.and_then(|budget| budget.problem("its budget"));
         notes.extend(problem.map(|problem| format!("{name}: {problem}.")));
+        notes.extend(usage.sampling.map(|sampling| format!("{name} {sampling}.")));
+        let dropped = usage.totals.received.sampled_out_spans;
+        notes.extend((dropped > 0).then(|| format!("{name}: {dropped} of the spans that came in were sampled out.")));
     }
     if let Some(cluster) = &report.cluster {
         if tenants.len() != 1 || cluster.totals.budget.is_some() {
@@ -168,6 +183,41 @@ pub fn report(report: &Report, rows_max: usize) -> String {
         }
     }
     text
+}
+
+/// The rules that drop the first `rows_max` span names and attributes of each tenant, with their savings.
+pub fn rules(report: &Report, rows_max: usize) -> String {
+    let mut text = String::new();
+    for usage in report.tenants.values() {
+        let lists = usage
+            .breakdown
+            .iter()
+            .flat_map(|parts| [&parts.span_names, &parts.attributes]);
+        for shares in lists {
+            let droppable = shares.iter().filter_map(|share| Some((share, share.saving.as_ref()?)));
+            for (share, saving) in droppable.take(rows_max) {
+                let percent = |part: u64, of: u64| part as f64 * 100.0 / of.max(1) as f64;
+                let of_spans = share.spans.map(|spans| percent(spans, usage.totals.stored_spans));
+                text += &format!(
+                    "# Dropping {} saves {}{:.1} % of the bytes: {} a day, and {} in all.\n# {}\n{}\n",
+                    terminal::line(&shortened(&share.name)),
+                    of_spans.map_or_else(String::new, |percent| format!("{percent:.1} % of the spans and ")),
+                    percent(share.bytes, usage.totals.stored_bytes),
+                    bytes(saving.bytes_per_day),
+                    bytes(saving.plateau_bytes),
+                    match saving.kind {
+                        RuleKind::CollectorFilter => "Add this processor to the traces pipeline of your Collector:",
+                        RuleKind::Redact => "Add this rule to redact in the tenant's limits:",
+                    },
+                    saving.rule
+                );
+            }
+        }
+    }
+    match text.is_empty() {
+        true => "No span name or attribute is known yet. Spans count once they are flushed into a block.\n".to_owned(),
+        false => text,
+    }
 }
 
 fn breakdown(tenant: &str, breakdown: &Breakdown, total: u64, rows_max: usize) -> String {

@@ -318,7 +318,10 @@ fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Re
         Operation::Trace(id) => {
             let found = tempopb::TraceByIdResponse::decode(body)?;
             let trace = found.trace.filter(|trace| !trace.resource_spans.is_empty());
-            let trace = trace.ok_or_else(|| anyhow::anyhow!("there is no trace {id}"))?;
+            let Some(trace) = trace else {
+                let reason = unless_empty(found.message).map(|reason| format!(": {reason}"));
+                anyhow::bail!("there is no trace {id}{}", reason.unwrap_or_default());
+            };
             with_notes(tree::print(&trace, screen), unless_empty(found.message))
         }
         Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?), missing),

@@ -29,6 +29,7 @@ use wire::assemble::TraceAssembler;
 use wire::frame::{Entry, EntryBody, EntryReader};
 
 use crate::connect::ConnectArgs;
+use access::SALVAGE_HEADER;
 use access::tenant::TENANT_HEADER;
 use context::NodeContext;
 use datastore::Node;
@@ -220,6 +221,7 @@ impl Sender {
                 .client
                 .post(&self.url)
                 .header(CONTENT_TYPE, "application/x-protobuf")
+                .header(SALVAGE_HEADER, "true")
                 .header(TENANT_HEADER, tenant.as_str());
             if let Some(authorization) = &self.authorization {
                 posting = posting.header(AUTHORIZATION, authorization);

@@ -21,6 +21,9 @@ pub struct UsageArgs {
     /// Rows of each table by attribute, service and span name
     #[arg(long, default_value_t = 10, value_name = "ROWS")]
     top: usize,
+    /// Print the rules that drop the largest span names and attributes, and what each saves
+    #[arg(long, conflicts_with_all = ["all", "json"])]
+    rules: bool,
     /// Print the node's JSON
     #[arg(long)]
     json: bool,
@@ -37,6 +40,7 @@ pub async fn command(args: UsageArgs, out: &mut dyn std::io::Write) -> anyhow::R
     let report: Report = serde_json::from_slice(&body).with_context(|| format!("{} sent no usage report", node.url))?;
     match args.json {
         true => writeln!(out, "{}", String::from_utf8_lossy(&body))?,
+        false if args.rules => write!(out, "{}", usage::text::rules(&report, args.top))?,
         false => write!(out, "{}", usage::text::report(&report, args.top))?,
     }
     Ok(())

@@ -10,6 +10,7 @@ pub mod cluster_clock;
 pub mod policies;
 pub mod redactors;
 pub mod reload;
+pub mod sampler;
 pub mod span_counters;
 mod tenants;
 pub mod warnings;
@@ -32,6 +33,7 @@ use settings::{
 use crate::cluster_clock::ClusterClock;
 use crate::policies::LimitSources;
 use crate::redactors::Redactors;
+use crate::sampler::Sampler;
 use crate::span_counters::{OwnMetrics, SpanCounters};
 use access::Access;
 use access::tenant::Tenancy;
@@ -72,6 +74,8 @@ pub struct NodeContext {
     pub erasures: Arc<Erasures>,
     /// The rules of `redact`, which follow `limits`.
     pub redaction: Arc<Redactors>,
+    /// The cluster's sampling rates and strategies.
+    pub sampler: Arc<Sampler>,
     /// The span metrics counters, which follow the `span_metrics` settings.
     pub span_counters: Arc<SpanCounters>,
     pub tenancy: Arc<Tenancy>,
@@ -127,6 +131,7 @@ impl NodeContext {
         );
         Self {
             classification: classification::tenant_rules(Arc::clone(&limits)),
+            sampler: Arc::new(Sampler::new(Arc::clone(&limits), Arc::clone(&clock))),
             limits,
             span_metrics,
             links: Arc::new(ArcSwap::from_pointee(settings.links.clone())),

@@ -35,6 +35,7 @@
 //! | checks of the prefix's owner; following, recording and backing up of [`storage::policies`] and `storage::stored_access` | nothing | open | stop token |
 //! | the schedule of [`storage::backups`] | two parts of each object that it copies | open, with `backup` | stop token |
 //! | detection of [`incidents`], one task per receiver of notifications, and the check of those | the journals | open | stop token |
+//! | following the [`sampling`] records; on the ring's leader, the controllers of rates and of strategies | nothing | open | stop token |
 //! | merges, repairs, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
 //!
 //! Invariants: a write is acknowledged only when every sub-batch of the request is committed, which means synced on a
@@ -54,6 +55,7 @@ mod orderly_stop;
 pub mod platform;
 mod read;
 mod retention_rules;
+mod sampling;
 pub mod scanner;
 mod storage;
 mod write;
@@ -166,6 +168,7 @@ impl Node {
         read.reader.watch_incidents(&background);
         memory_gauges::register(&context, &storage, &read);
         membership.serve_shards(&storage, &write, &read, &background);
+        sampling::start(&context, &membership.ring, &storage.shards, &read.reader, &background).await;
         let rules = retention_rules::RuleTasks::start(&storage, &read, &background);
         storage.maintain(&context, &platform, &membership, rules, &read.reader.usage, &background)?;
         let counters = Arc::clone(&context.span_counters);

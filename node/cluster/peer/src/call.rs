@@ -182,6 +182,7 @@ calls! {
     CoordinateStop { request: Bytes } -> Bytes = Request::Stop(request), Response::Stop(response) => response;
     GetReceived { tenants: Vec<TenantId> } -> Vec<(TenantId, Received)>
         = Request::Received(tenants), Response::Received(counts) => counts;
+    GetSampling { tenants: Vec<TenantId> } -> Bytes = Request::Sampling(tenants), Response::Sampling(report) => report;
     GetStatus {} -> NodeStatus = Request::AdminStatus, Response::AdminStatus(json) => serde_json::from_slice(&json).ok()?;
     RunCommand { command: Command } -> ()
         = Request::AdminCommand(serde_json::to_vec(&command).expect("a command has only strings as keys").into()),

@@ -1,9 +1,10 @@
 //! Sampling weights: the number of original spans that each row of a slice represents.
 
 use model::SpanTable;
-use model::weight::{HEAVIEST, ONE, Rates, of_probability, of_threshold};
+use model::weight::{HEAVIEST, ONE, Rates, of_probability, of_threshold, with_ingest_rate};
 
 /// The configured sources of sampling weights. The rate of a whole trace is none, because spans count as they arrive.
+/// The rate of sampling at ingestion always applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WeightRule {
     /// The sampling threshold in `tracestate`.
@@ -22,7 +23,8 @@ impl WeightRule {
 
     fn weight(&self, trace_state: &[u8]) -> Option<u64> {
         let by_threshold = self.threshold.then(|| of_threshold(trace_state)).flatten();
-        by_threshold.or_else(|| of_probability(Rates::read(trace_state).filter(|_| self.span_rate)?.of_span?))
+        let by_attribute = || of_probability(Rates::read(trace_state).filter(|_| self.span_rate)?.of_span?);
+        with_ingest_rate(by_threshold.or_else(by_attribute), trace_state)
     }
 }
 

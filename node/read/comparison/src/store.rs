@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use model::SpanTable;
+use model::weight::Schedule;
 use query::SearchPlan;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::{Chunk, TimeRange};
@@ -37,6 +38,10 @@ pub trait Store: Sync {
     /// A store may answer without the data that it cannot read, instead of failing. This is the number of such answers so far.
     fn partial_reads(&self) -> usize {
         0
+    }
+    /// The rates of sampling at ingestion. When they fall, fewer missing spans are evidence of missing requests.
+    fn ingest_rates(&self) -> Arc<Schedule> {
+        Arc::default()
     }
     /// A few spans in the form that queries read.
     fn chunk_of(spans: &SpanTable) -> impl Chunk;

@@ -23,6 +23,8 @@ pub enum Code {
     Refused,
     /// From some time on, the pieces of some split traces are counted separately. The numbers are close, and may still change.
     Provisional,
+    /// A trace is missing, and its tenant samples at ingestion.
+    Sampled,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,11 +38,11 @@ crate::impl_codec! {
 }
 
 crate::impl_enum_codec! {
-    Code { 0: Unavailable, 1: Limit, 2: Series, 3: Estimated, 4: Summarised, 5: Thinned, 6: Unpriced, 7: Refused, 8: Provisional }
+    Code { 0: Unavailable, 1: Limit, 2: Series, 3: Estimated, 4: Summarised, 5: Thinned, 6: Unpriced, 7: Refused, 8: Provisional, 9: Sampled }
 }
 
 impl Code {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Unavailable,
         Self::Limit,
         Self::Series,
@@ -50,6 +52,7 @@ impl Code {
         Self::Unpriced,
         Self::Refused,
         Self::Provisional,
+        Self::Sampled,
     ];
 
     /// The word that clients get.
@@ -64,6 +67,7 @@ impl Code {
             Self::Unpriced => "unpriced",
             Self::Refused => "refused",
             Self::Provisional => "provisional",
+            Self::Sampled => "sampled",
         }
     }
 

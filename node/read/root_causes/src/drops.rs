@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use counts::Series;
 
@@ -65,7 +66,8 @@ impl<'a> Candidate<'a> {
         let first = history.is_active.iter().position(|is_active| *is_active)?;
         let searched = history.end.saturating_sub(SEARCHED / SECOND)..history.arrived_until(scope).saturating_sub(LATE);
         let disturbed = history.disturbed(&scope.environment, None);
-        let traffic = Traffic::of_minutes(history.time_of(first) * SECOND, &line[first..]).without(&disturbed);
+        let rates = Arc::clone(&history.ingest_rates);
+        let traffic = Traffic::of_minutes(history.time_of(first) * SECOND, &line[first..], rates).without(&disturbed);
         let fall = traffic.fall(&[&Default::default()], 0, seconds_between(searched))?;
         let [_, fallen] = fall.sides;
         let [rate_before, rate_after] = fall.rates;
@@ -73,7 +75,8 @@ impl<'a> Candidate<'a> {
             ..history.minute_of((fallen.end_unix_nanos + 1) / SECOND);
         let before = Cell::sum(&line[minutes.start.saturating_sub((BASELINE / MINUTE) as usize)..minutes.start]);
         let after = Cell::sum(&line[minutes.clone()]);
-        let weight = (before.requests / before.spans).max(after.requests / after.spans.max(1.0));
+        let heaviest = history.heaviest_since(history.time_of(minutes.start - 1), before.requests / before.spans);
+        let weight = heaviest.max(after.requests / after.spans.max(1.0));
         Some(Self {
             history,
             line,

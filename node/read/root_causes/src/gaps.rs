@@ -59,7 +59,9 @@ impl Estimate {
         let per_minute = (Cell::sum(before).requests / before.len().max(1) as f64).max(line[busy].requests);
         let arrived = Cell::sum(&line[busy..line.len().min(busy + 2)]).requests;
         let since = history.time_of(busy) + (60.0 * arrived / per_minute) as u64;
-        let (seconds, spans_per_second) = (history.end.saturating_sub(since), median.spans / 60.0);
+        let seconds = history.end.saturating_sub(since);
+        let weight = history.heaviest_since(history.time_of(busy), median.requests / median.spans.max(1.0));
+        let spans_per_second = median.requests / weight / 60.0;
         let is_gap =
             (GAP_MIN..SEARCHED / SECOND).contains(&seconds) && spans_per_second * seconds as f64 >= MISSING_MIN;
         is_gap.then(|| Self {

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use counts::definitions::CONSUMER;
 use counts::{Breakdown, Key, Plan, Series, Service, Sum, Table, Tally, bucket_nanos};
-use model::weight::ONE;
+use model::weight::{ONE, Schedule};
 use query::SearchPlan;
 use serde::{Deserialize, Serialize};
 
@@ -17,10 +17,10 @@ use crate::gaps::Gap;
 use crate::sampling::{SCANNED_SPANS, observe};
 use crate::unfinished::running_requests;
 use crate::{Question, search_for};
-use comparison::SECOND;
 use comparison::conditions::{SERVICE, all_of, is_unnamed, may_be, operation_is, resource_condition, service_is};
 use comparison::facts::{Measure, Operation};
 use comparison::store::Store;
+use comparison::{MINUTE, SECOND};
 
 /// Two earlier runs of an hourly job fit into this time.
 pub(crate) const RECENT: u64 = 135 * 60;
@@ -34,6 +34,9 @@ const LATEST_MINUTES: u64 = 5;
 
 /// Up to this many services are read one by one, each from its part of the summaries.
 const SERVICES_MAX: usize = 4;
+
+/// A minute's spans weigh about the same if its lowest rate at ingestion is above this share of its highest.
+const SMALL_CHANGE: f64 = 0.67;
 
 /// By bucket of a histogram, up to durations of years.
 static BUCKET_MILLIS: LazyLock<[f64; 1_024]> =
@@ -130,6 +133,7 @@ pub(crate) struct History {
     pub(crate) gaps: Vec<Gap>,
     /// The time from which no count is missing because it could not be read.
     pub(crate) whole_from: u64,
+    pub(crate) ingest_rates: Arc<Schedule>,
 }
 
 impl History {
@@ -153,6 +157,12 @@ impl History {
             history
         });
         completing.await
+    }
+
+    /// The most requests that one span can stand for from this time on, if it stood for `weight` then.
+    pub(crate) fn heaviest_since(&self, unix_seconds: u64, weight: f64) -> f64 {
+        self.ingest_rates
+            .heaviest_since(unix_seconds.saturating_mul(SECOND), weight)
     }
 
     pub(crate) fn lacks_latest_spans(&self) -> bool {
@@ -211,6 +221,7 @@ impl History {
 
     async fn of_tables<S: Store>(store: &S, time: Range<u64>, tables: Vec<Table>) -> Result<Self, S::Error> {
         let (minutes, Range { start, end }) = (plan_by_minute(&time).steps as usize, time);
+        let ingest_rates = store.ingest_rates();
         let building = store.compute(move || {
             // Each scope becomes one series, whatever its cluster.
             let scope = |Key {
@@ -231,7 +242,7 @@ impl History {
                 .collect();
             let mut sum = Sum::default();
             tables.into_iter().for_each(|table| sum.add_mapped(&table, scope, Some));
-            let operations = sum.finish();
+            let operations = discount_rate_changes(sum.finish(), &ingest_rates, start / 60, minutes);
             let mut is_active = vec![false; minutes];
             let mut last_minutes = BTreeMap::<String, usize>::new();
             for series in operations.series() {
@@ -255,6 +266,7 @@ impl History {
                 disturbances: Vec::new(),
                 gaps: Vec::new(),
                 whole_from: 0,
+                ingest_rates,
             }
         });
         building.await
@@ -420,6 +432,32 @@ pub(crate) fn plan(start_minute: u64, step_minutes: u64, steps: usize) -> Plan {
         needs_same_rules: true,
         ..Plan::everything()
     }
+}
+
+/// In a minute in which the rate at ingestion has changed, one span of the lower rate may weigh as much as a hundred others. If it
+/// fails, that must not look like a hundred failures. So such a minute counts for as many spans as the lower rate would have kept.
+fn discount_rate_changes(operations: Table, rates: &Schedule, first_minute: u64, minutes: usize) -> Table {
+    let factors = Vec::from_iter((first_minute..).take(minutes).map(|minute| {
+        let (lowest, highest) = rates.extremes(minute * MINUTE..(minute + 1) * MINUTE);
+        lowest / highest
+    }));
+    if factors.iter().all(|factor| *factor > SMALL_CHANGE) {
+        return operations;
+    }
+    let cells = operations.series().flat_map(|series| {
+        let factors = &factors;
+        series.points().map(move |(minute, mut tally)| {
+            let factor = factors
+                .get(minute as usize)
+                .copied()
+                .filter(|factor| *factor <= SMALL_CHANGE);
+            for spans in [&mut tally.spans, &mut tally.failed] {
+                *spans = (*spans as f64 * factor.unwrap_or(1.0)).ceil() as u64;
+            }
+            (series.key.clone(), minute, tally)
+        })
+    });
+    cells.collect()
 }
 
 /// The requests of one or more minutes.

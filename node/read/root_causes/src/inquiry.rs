@@ -298,7 +298,7 @@ impl Question {
         // Counts cannot be narrowed to the traces of a search.
         let traffic = match (skips_chunks, &self.search) {
             (true, None) if depth == THOROUGH => count(store, &ranges, entry_environments(&parts)).await?,
-            _ => vec![Traffic::over(&ranges, STEP); parts.len()],
+            _ => vec![Traffic::over(&ranges, STEP, store.ingest_rates()); parts.len()],
         };
         let question = self.clone();
         let thresholds = thresholds.clone();

@@ -109,7 +109,8 @@ fn silence_of(history: &History, scope: Scope, last_minute: usize) -> Option<Sil
     let minutes = history.minute_of(since.saturating_sub(BASELINE / SECOND))..last_minute + 1;
     let usual = Cell::sum(&history.service_line(&scope)[minutes.clone()]);
     let seconds = 60.0 * history.active(minutes).max(1) as f64;
-    (usual.spans / seconds * (history.end - since) as f64 >= MISSING_MIN).then(|| SilentService {
+    let weight = history.heaviest_since(since - 60, usual.requests / usual.spans);
+    (usual.requests / weight / seconds * (history.end - since) as f64 >= MISSING_MIN).then(|| SilentService {
         environment: scope.environment,
         namespace: scope.namespace,
         service: scope.service,

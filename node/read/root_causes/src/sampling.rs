@@ -137,7 +137,7 @@ pub(crate) async fn count<S: Store>(
     ranges: &[TimeRange],
     parts: Vec<Environments>,
 ) -> Result<Vec<Traffic>, S::Error> {
-    let empty = Traffic::over(ranges, MINUTE);
+    let empty = Traffic::over(ranges, MINUTE, store.ingest_rates());
     let mut traffic = vec![empty.clone(); parts.len()];
     for plan in empty.plans() {
         let (table, parts) = (store.counts(plan.clone()).await?, parts.clone());

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
+use model::weight::Schedule;
 use query::source::TimeRange;
 
 use crate::history::{Cell, plan};
@@ -44,6 +46,7 @@ pub(crate) struct Traffic {
     counts: BTreeMap<Key, Vec<f64>>,
     /// Of a sample: the senders' sampling weights, which `weights` lacks.
     sampling_weights: BTreeMap<Key, Moments>,
+    ingest_rates: Arc<Schedule>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -56,7 +59,7 @@ pub(crate) struct Fall {
 
 impl Traffic {
     /// No requests yet, in the whole steps of these ascending ranges.
-    pub(crate) fn over(ranges: &[TimeRange], step_min: u64) -> Self {
+    pub(crate) fn over(ranges: &[TimeRange], step_min: u64, ingest_rates: Arc<Schedule>) -> Self {
         let nanos: u64 = ranges
             .iter()
             .map(|range| range.end_unix_nanos - range.start_unix_nanos)
@@ -86,6 +89,7 @@ impl Traffic {
             starts,
             counts: BTreeMap::new(),
             sampling_weights: BTreeMap::new(),
+            ingest_rates,
         }
     }
 
@@ -125,7 +129,7 @@ impl Traffic {
     }
 
     /// One operation, with the default key.
-    pub(crate) fn of_minutes(start_unix_nanos: u64, line: &[Cell]) -> Self {
+    pub(crate) fn of_minutes(start_unix_nanos: u64, line: &[Cell], ingest_rates: Arc<Schedule>) -> Self {
         Self {
             step: MINUTE,
             starts: (0..line.len() as u64)
@@ -137,6 +141,7 @@ impl Traffic {
                 .collect(),
             counts: [(Key::default(), line.iter().map(|cell| cell.requests).collect())].into(),
             sampling_weights: BTreeMap::new(),
+            ingest_rates,
         }
     }
 
@@ -263,7 +268,11 @@ impl Traffic {
         let onsets = earliest.max(first + self.steps(BASELINE_MIN))..(end + 1).checked_sub(self.steps(FALLEN_MIN))?;
         let (onset, _) = onsets.filter_map(score).max_by(|a, b| a.1.total_cmp(&b.1))?;
         let (from, before) = (baseline(onset), mean(baseline(onset), onset));
-        let weight = self.weights[onset - 1].max(self.weights[end - 1]) * self.sampling_weight(keys);
+        let [at_onset, at_end] = [onset - 1, end - 1].map(|at| self.weights[at] * self.sampling_weight(keys));
+        let weight = self
+            .ingest_rates
+            .heaviest_since(self.starts[onset - 1], at_onset)
+            .max(at_end);
         let enough = (MISSING_MIN * weight / before).ceil() as usize;
         let slice = enough.max(((end - onset) / 3).min(self.steps(PAUSE))).max(3);
         let slices = from..=onset.checked_sub(slice)?.max(from);

@@ -33,6 +33,7 @@ mod expiry;
 mod gaps;
 mod health_checks;
 mod incident_views;
+mod ingest_sampling;
 mod issuer;
 mod jobs;
 mod jwt;

@@ -133,6 +133,7 @@ span_metrics: {{interval: 1s, remote_write: [{{url: '{}/write'}}]}}
 limits:
   retention_bytes_max: 1TiB
   defaults:
+    sampling: {{spans_per_second: 1000000}}
     ingest_rate: 1GB
     ingest_burst: 1GB
     retention_bytes_max: 100GiB

@@ -73,6 +73,7 @@ async fn partial_success_is_reported_in_the_encoding_of_the_request() {
         message: "span id is zero".into(),
         reasons: vec![("invalid_span_id", 2)],
         cut: vec![("values", 3)],
+        ..IngestOutcome::default()
     }));
     let response = server.post(&[PROTOBUF], "x").await;
     assert_eq!(response.status(), 200);

@@ -3,6 +3,7 @@
 mod queries;
 mod receivers;
 mod refusals;
+mod strategies;
 
 use std::time::Duration;
 

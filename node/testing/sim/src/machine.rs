@@ -15,6 +15,7 @@ use backend::ingest::IngestOutcome;
 use backend::querier::{CountsAnswer, CountsQuery, MetricsAnswer, MetricsQuery, Querier, TraceAnswer, TraceQuery};
 use bytes::Bytes;
 use context::NodeContext;
+use context::sampler::Sampler;
 use context::span_counters::SpanCounters;
 use datastore::Node;
 use datastore::admin_api::observer::Observer;
@@ -443,6 +444,7 @@ async fn run_node(
     world: Arc<World>,
     place: MachineId,
 ) {
+    let sampler = Arc::clone(&context.sampler);
     let node = match Node::open_on(platform, context, Arc::new(bucket)).await {
         Ok(node) => node,
         Err(error) => {
@@ -463,7 +465,7 @@ async fn run_node(
     while let Some(request) = requests.recv().await {
         match request {
             Request::Ingest { tenant, body, done } => {
-                let ingest = Arc::clone(&backend.ingest);
+                let (ingest, body) = (Arc::clone(&backend.ingest), sampled(&sampler, &tenant, body));
                 tokio::spawn(async move {
                     let _ = done.send(ingest.ingest(tenant, body).await);
                 });
@@ -510,4 +512,15 @@ async fn run_node(
     drop(observer);
     (backend.close)().await;
     handles.has_exited.store(true, Ordering::Relaxed);
+}
+
+/// The request as a receiver passes it on.
+fn sampled(sampler: &Sampler, tenant: &TenantId, body: Bytes) -> Bytes {
+    let rates = sampler.rates_for(&access::Sender {
+        tenant: tenant.clone(),
+        resource: None,
+        is_salvaging: false,
+    });
+    let kept = rates.sample(&body).ok().flatten().map_or(body, |(kept, _)| kept.into());
+    rates.record(&kept, &[]).ok().flatten().map_or(kept, Bytes::from)
 }

@@ -30,6 +30,7 @@
 //!   (`run::liveness`), and with wrong clocks and backups (`run::clock_faults`);
 //! - I17 of racing, paused, rebuilt and purged clusters one writes or deletes, in a store that ignores conditions and lists
 //!   deleted objects ([`ownership`]);
+//! - I18 sampling at ingestion stores a trace whole or not at all, with the weight of its time (`run::sampling`);
 //! - searches, metrics, tag values and traces agree with a naive evaluator, while late spans, parts, copies and links
 //!   arrive, flush and merge between the scans of each query (`run::oracle`), with and without word indexes;
 //! - counts of requests equal the spans (`run::request_counts`);

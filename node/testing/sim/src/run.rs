@@ -12,6 +12,7 @@ mod orphans;
 mod request_counts;
 mod resending;
 mod retention_rules;
+mod sampling;
 mod settling;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -458,6 +459,9 @@ impl Run {
         }
         // The remaining parts are about the nodes alone, and some last for hours.
         self.scanners.stop();
+        if self.scenario.samples && !self.is_over() {
+            self.sample_under_changing_rates()?;
+        }
         if self.scenario.deposes_a_leader && !self.is_over() {
             self.query_a_deposed_leader()?;
         }

@@ -92,6 +92,8 @@ pub(crate) struct Scenario {
     pub(crate) indexes_words: bool,
     /// Whether merges write seams after the scenario.
     pub(crate) settles: bool,
+    /// Whether a tenant is then sampled at ingestion.
+    pub(crate) samples: bool,
     /// Whether the cluster then runs for two weeks without an administrator.
     pub(crate) runs_unattended: bool,
     /// Whether all clocks then jump, while backups run.
@@ -131,6 +133,7 @@ impl Scenario {
             oracle_with_faults: seed.is_multiple_of(4).then_some(seed % 12 == 8),
             indexes_words: matches!(seed % 40, 20 | 28 | 36),
             settles: seed % 20 == 6,
+            samples: seed % 20 == 10,
             runs_unattended: seed % 20 == 5,
             has_clock_faults: seed % 20 == 15,
             loses_a_lease: machines >= 3 && seed % 10 == 1,

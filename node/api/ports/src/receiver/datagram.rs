@@ -83,7 +83,11 @@ pub async fn serve(
     let sink = &Sink {
         receiver,
         transport,
-        sender: Sender { tenant, resource: None },
+        sender: Sender {
+            tenant,
+            resource: None,
+            is_salvaging: false,
+        },
         queued: InFlight::new(QUEUE_BYTES_MAX),
     };
     // Bounded by the permits that its entries hold.

@@ -1,20 +1,45 @@
-//! The edits of a request before it is stored: outlines are removed, resources get their owners, secrets are redacted, and
-//! sampling rates are recorded.
+//! The edits of a request before it is stored: traces are sampled, outlines are removed, resources get their owners, secrets are
+//! redacted, and sampling rates are recorded.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use model::ShardId;
 use redaction::EditError;
+use sampling::request::RequestRates;
 use wire::ingest::{IngestLimits, scan};
 
-use super::{INLINE_BYTES_MAX, Receiver, sampling_rates};
+use super::{INLINE_BYTES_MAX, Receiver};
 use access::Sender;
 use backend::api_error::{ApiError, Kind};
 use net::admission::Permit;
 use telemetry::metrics::RedactionLabels;
 
+/// Sampling reads only the outer fields of spans, so a larger request than for the other edits is worth no handoff.
+const SAMPLED_INLINE_BYTES_MAX: usize = 4 * INLINE_BYTES_MAX;
+
 impl Receiver {
+    /// The OTLP request without the spans that are sampled out, and their number. A malformed request is left to the later steps,
+    /// which say where its fault is, and loses its `rates`.
+    pub(super) async fn sample(&self, rates: &mut RequestRates, message: Bytes) -> Result<(Bytes, u64), ApiError> {
+        if rates.at_ingest.is_none() {
+            return Ok((message, 0));
+        }
+        let sampled = if message.len() <= SAMPLED_INLINE_BYTES_MAX {
+            rates.sample(&message)
+        } else {
+            let (rates, message) = (rates.clone(), message.clone());
+            self.cpu.run(move || rates.sample(&message)).await?
+        };
+        if sampled.is_err() {
+            *rates = RequestRates::default();
+        }
+        Ok(sampled
+            .ok()
+            .flatten()
+            .map_or((message, 0), |(kept, dropped)| (kept.into(), dropped)))
+    }
+
     /// The OTLP request as it may be stored, and the number of outlines that it had. `permit` covers `message`, and grows if the request does.
     ///
     /// Errors: the rules or their key cannot be read, or the request is not OTLP or too costly to edit.
@@ -22,6 +47,7 @@ impl Receiver {
         &self,
         sender: &Sender,
         message: Bytes,
+        rates: RequestRates,
         permit: &mut Permit,
     ) -> Result<(Bytes, u64), ApiError> {
         // This reads only the headers of spans. Later steps refuse a malformed request, and say where the fault is.
@@ -45,7 +71,7 @@ impl Receiver {
             let redacted = rules.map(|rules| rules.request(&message, |hit| hits[hit.rule] += 1));
             let message = redacted.transpose()?.flatten().map_or(message, Bytes::from);
             // Later steps refuse a malformed request.
-            let with_rates = sampling_rates::record(&message, &rate_keys).unwrap_or_default();
+            let with_rates = rates.record(&message, &rate_keys).unwrap_or_default();
             Ok((with_rates.map_or(message, Bytes::from), hits))
         };
         let work = move || edit().map_err(|error| refusal(error, &sent));

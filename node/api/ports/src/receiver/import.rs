@@ -4,6 +4,7 @@ use admin_protocol::receipt::Receipt;
 use http::header::CONTENT_ENCODING;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use model::ownership::OUTLINE_REASON;
+use sampling::request::RequestRates;
 use settings::Role;
 
 use super::{JSON, Receiver, respond};
@@ -37,7 +38,9 @@ async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Recei
     let sender = authorize(receiver, headers, &body.client()).await?;
     let mut permit = receiver.in_flight.permit();
     let body = collect(body, &receiver.body_limits, &mut permit).await?;
-    let (body, outlines) = receiver.edit(&sender, body, &mut permit).await?;
+    let (body, outlines) = receiver
+        .edit(&sender, body, RequestRates::default(), &mut permit)
+        .await?;
     // The importer holds at most one request, so the in-flight budget is released for live traffic.
     drop(permit);
     let mut receipt = receiver.ingest.import(sender.tenant, body).await?;

@@ -1,4 +1,5 @@
-//! Jaeger remote sampling: serves sampling strategies, and reloads their file when it changes.
+//! Jaeger remote sampling: serves a tenant's strategies to its senders, and the static ones to all other callers. Reloads the
+//! file of the static ones when it changes.
 //!
 //! A sampler that gets no response falls back to its initial rate, so a file that has become invalid leaves the
 //! previous strategies in effect. At startup an invalid file is an error.
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use arc_swap::ArcSwap;
-use compat::jaeger::sampling::Strategies;
+use compat::jaeger::sampling::{Strategies, service_in};
 use http::{Request, Response, StatusCode};
 use settings::Role;
 use settings::receivers::{Port, SamplingSettings};
@@ -18,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::converted::failure;
 use super::{JSON, Receiver, respond};
 use crate::api::compat::parameters;
+use access::{AccessRequest, Sender};
 use backend::api_error::{ApiError, Kind};
 use net::Received;
 use net::grpc::{self, Reply};
@@ -87,7 +89,17 @@ impl Sampling {
             return Err(receiver.unknown_path(&request, "Jaeger's remote sampling"));
         }
         let (mut head, body) = request.into_parts();
-        if !self.settings.anonymous {
+        let mut sender = None;
+        if receiver.limits.load().has_sampling_strategies() {
+            let request = AccessRequest {
+                roles: &[Role::Write],
+                port: port.name(),
+                client: &body.client(),
+                headers: &head.headers,
+            };
+            sender = receiver.access.authorize_strategies(&receiver.tenancy, request).await;
+        }
+        if sender.is_none() && !self.settings.anonymous {
             let caller = (&[Role::Write][..], &*body.client());
             receiver
                 .access
@@ -96,7 +108,8 @@ impl Sampling {
         }
         if is_call {
             let message = read_message(&head.headers, body).await?;
-            return Ok(grpc::reply(&self.strategies().to_protobuf(&message)?));
+            let strategies = self.strategies_for(receiver, sender, &service_in(&message)?);
+            return Ok(grpc::reply(&strategies.to_protobuf(&message)?));
         }
         let mut services = parameters(&head.uri)?.into_iter().filter(|(name, _)| name == "service");
         let (Some((_, service)), None) = (services.next(), services.next()) else {
@@ -105,7 +118,15 @@ impl Sampling {
                 "'service' parameter must be provided once",
             ));
         };
-        Ok(respond(StatusCode::OK, JSON, self.strategies().to_json(&service)))
+        let strategies = self.strategies_for(receiver, sender, &service);
+        Ok(respond(StatusCode::OK, JSON, strategies.to_json(&service)))
+    }
+
+    fn strategies_for(&self, receiver: &Receiver, sender: Option<Sender>, service: &str) -> Arc<Strategies> {
+        match sender.and_then(|sender| receiver.sampler.poll(&sender, service)) {
+            Some(served) => Arc::new(self.strategies().overridden(service, served.operations, served.others)),
+            None => self.strategies(),
+        }
     }
 }
 

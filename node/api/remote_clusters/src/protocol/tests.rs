@@ -153,7 +153,9 @@ fn sample(name: &str) -> Reply {
         has_few_spans: true,
         ..Reply::default()
     };
-    reply.stats.missing = Code::ALL.map(|code| code.because("why")).into();
+    // The stored messages have the codes up to `provisional`.
+    let codes = Code::ALL.into_iter().filter(|code| *code <= Code::Provisional);
+    reply.stats.missing = codes.map(|code| code.because("why")).collect();
     reply.stats.bytes = 1;
     reply.stats.inspected.spans = 2;
     reply.stats.blocks = 3;

@@ -63,6 +63,7 @@ export function open(root, state, context) {
             'div.absent',
             el('h1', 'No span of this trace is here'),
             el('p', 'It may be on its way, sampled away, or older than what this node keeps.'),
+            answer.lack && el('p.partial', `The node says: ${answer.lack}.`),
             el('p', allClustersLink('Look for it in all clusters')),
             asValue,
             isLast ? button('Ask again', load) : el('p.soft', 'It is asked for again every 2 seconds.'),

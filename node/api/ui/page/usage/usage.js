@@ -1,8 +1,10 @@
-/** The usage screen: a tenant's stored bytes, their growth and forecast, and bars by attribute, service and span name. */
+/** The usage screen: a tenant's stored bytes, their growth and forecast, bars by attribute, service and span name, and the rules that drop them. */
 
 /** @import { Child } from '../core/dom.js' */
 /** @import { Curve } from './curves.js' */
+import { copyButton } from '../components/clipboard.js';
 import { colourOf, serviceLabel } from '../components/colour.js';
+import { dialog } from '../components/dialog.js';
 import { partialNotice } from '../components/error_view.js';
 import { lineChart } from '../components/line_chart.js';
 import { COSTLY_MS, keepFresh } from '../components/refresh.js';
@@ -15,7 +17,9 @@ import { Scope } from '../core/scope.js';
 import { between, go } from '../core/url_state.js';
 import { cumulative, daily, forecast } from './curves.js';
 
-/** @typedef {{ name: string, service?: string, bytes: number, spans?: number, services?: Share[] }} Share */
+/** @typedef {{ bytesPerDay: number, plateauBytes: number, kind: 'CollectorFilter' | 'Redact', rule: string }} Saving */
+/** @typedef {{ name: string, service?: string, bytes: number, spans?: number, services?: Share[], saving?: Saving }} Share */
+/** @typedef {{ storedBytes: number, storedSpans: number }} Totals */
 
 /** Poll interval while nothing is stored. */
 const WAIT_MS = 5000;
@@ -42,6 +46,18 @@ const WAITING = {
   Delayed: 'would delete more than a fifth at once, and waits first (a day by default). If that is a mistake, raise it.',
 };
 
+/** For each kind of rule: where it goes, and what is lost. */
+const RULE_ADVICE = {
+  CollectorFilter: [
+    'Add this processor to your OpenTelemetry Collector, and filter/noisy to the processors of its traces pipeline.',
+    'The spans are then gone from searches and counts, also when they fail, and their children lose their parent.',
+  ],
+  Redact: [
+    'Add this rule to redact in the tenant’s limits.',
+    'New spans then lack the attribute, in every service and scope. It is still sent to the nodes.',
+  ],
+};
+
 /** A period to the hour or the minute. @param {number} seconds */
 const period = (seconds) => inSeconds(seconds < 60 ? Math.round(seconds) : Math.round(seconds / 60) * 60);
 
@@ -55,14 +71,32 @@ function card(scope, label, bytes, note, { points, ends }, budget) {
   return el('section.card', el('h2', `${label} `, el('strong', size(bytes))), element, el('p.soft', note));
 }
 
+/** @param {Share} share @param {Saving} saving @param {Totals} totals */
+function showRule({ name, service, bytes, spans }, { bytesPerDay, plateauBytes, kind, rule }, { storedBytes, storedSpans }) {
+  const [place, loss] = RULE_ADVICE[kind];
+  dialog(
+    service === undefined ? `Drop ${name}` : `Drop ${name} of ${service}`,
+    el(
+      'p',
+      `This saves ${spans ? `${percent(spans / storedSpans)} of the spans and ` : ''}${percent(bytes / storedBytes)} of the bytes: `,
+      `${size(bytesPerDay)} a day, and ${size(plateauBytes)} once the bucket levels off.`,
+    ),
+    el('p', place),
+    el('div.command.lines', el('code', rule), copyButton(rule)),
+    el('p.soft', loss),
+  );
+}
+
 /**
  * A table of shares with bars, which are divided by service.
  * @param {string} title
  * @param {Share[]} shares
- * @param {number} total
+ * @param {Totals} totals
  * @param {(share: Share) => Child} nameOf
  */
-function bars(title, shares, total, nameOf) {
+function bars(title, shares, totals, nameOf) {
+  const total = totals.storedBytes;
+  const hasSavings = shares.some(({ saving }) => saving);
   const most = maxOf(shares.map(({ bytes }) => bytes));
   const hasSpans = shares[0]?.spans !== undefined;
   /** @param {Share} part */
@@ -73,7 +107,7 @@ function bars(title, shares, total, nameOf) {
     });
   /** @param {Share} share */
   const row = (share) => {
-    const { bytes, spans, services } = share;
+    const { name, bytes, spans, services, saving } = share;
     const first = services?.[0];
     return [
       nameOf(share),
@@ -81,9 +115,10 @@ function bars(title, shares, total, nameOf) {
       size(bytes),
       percent(bytes / total),
       hasSpans ? spans && size(bytes / spans) : first && isNamed(first.name) && [serviceLabel(first.name), ` ${percent(first.bytes / total)}`],
+      ...(hasSavings ? [saving && button(`${size(saving.bytesPerDay)}/day`, () => showRule(share, saving, totals), { class: 'link', title: `Show the rule that drops ${name}` })] : []),
     ];
   };
-  const heads = { [title]: '', Share: 'wide', Stored: 'number', '%': 'number', ...(hasSpans ? { 'Per span': 'number' } : { 'Most from': '' }) };
+  const heads = { [title]: '', Share: 'wide', Stored: 'number', '%': 'number', ...(hasSpans ? { 'Per span': 'number' } : { 'Most from': '' }), ...(hasSavings && { 'Drop to save': 'number' }) };
   const section = el('section');
   /** @param {number} rows @returns {HTMLElement} */
   const draw = (rows) =>
@@ -95,8 +130,8 @@ function bars(title, shares, total, nameOf) {
   return draw(expanded.has(title) ? Infinity : ROWS);
 }
 
-/** @param {{ isSampled: boolean, spansRead: number, attributes: Share[], services: Share[], spanNames: Share[] }} breakdown @param {number} total @param {Scope} scope */
-function breakdownOf({ isSampled, spansRead, attributes, services, spanNames }, total, scope) {
+/** @param {{ isSampled: boolean, spansRead: number, attributes: Share[], services: Share[], spanNames: Share[] }} breakdown @param {Totals} totals @param {Scope} scope */
+function breakdownOf({ isSampled, spansRead, attributes, services, spanNames }, totals, scope) {
   /** @param {Child} text @param {string | false} address */
   const link = (text, address) => (address ? el('a.cut', { href: address }, text) : el('span.cut.soft', text));
   /** @param {Share} share */
@@ -106,11 +141,11 @@ function breakdownOf({ isSampled, spansRead, attributes, services, spanNames }, 
     service === undefined ? link(name, false) : link(serviceLabel(service, name), scope.searchLink(spanNameFilter(service, name)));
   return [
     el('p.soft', isSampled ? `Estimated from a sample of ${count(spansRead)} spans.` : 'Counted in all blocks.', ' Sizes are after compression.'),
-    bars('Attribute', attributes, total, attributeName),
+    bars('Attribute', attributes, totals, attributeName),
     el(
       'div.two',
-      bars('Service', services, total, ({ name }) => (isNamed(name) ? link(serviceLabel(name), scope.link({ service: name })) : link(name, false))),
-      bars('Span name', spanNames, total, spanName),
+      bars('Service', services, totals, ({ name }) => (isNamed(name) ? link(serviceLabel(name), scope.link({ service: name })) : link(name, false))),
+      bars('Span name', spanNames, totals, spanName),
     ),
   ];
 }
@@ -125,14 +160,17 @@ function budgetNote(whose, budget) {
 
 /** @param {string} name @param {any} usage @param {{ nowUnixMs: number, cluster?: any }} report @param {Scope} scope */
 function tenantView(name, usage, { nowUnixMs, cluster }, scope) {
-  const { storedBytes, storedSpans, received, history, breakdown, budget, keptSeconds, retentionSeconds } = usage;
+  const { storedBytes, storedSpans, received, history, breakdown, budget, keptSeconds, retentionSeconds, sampling } = usage;
   const arrived = el(
     'p.soft',
     `Received since the nodes started: ${counted(received.spans, 'span')}, ${size(received.bytes)}. `,
     `In the last minute: ${short(received.spansPerMinute / 60)} spans/s, ${size(received.bytesPerMinute / 60)}/s.`,
+    received.sampledOutSpans > 0 && ` Sampled out: ${counted(received.sampledOutSpans, 'span')}, lately ${short((received.sampledOutSpansPerMinute ?? 0) / 60)} spans/s.`,
     cluster?.deletingBytes > 0 && ` The bucket also holds ${size(cluster.deletingBytes)} that wait for their deletion.`,
   );
-  if (!history) return el('section', el('h1', `${name} has stored nothing yet`), el('p', 'Spans count once they are flushed into a block.'), arrived);
+  const target = sampling?.spansPerSecond ? `, for a target of ${count(sampling.spansPerSecond)} spans/s` : '';
+  const sampled = sampling && el('p', `Sampling at ingestion keeps ${sampling.percent} % of the traces${target}. Counts include the others.`);
+  if (!history) return el('section', el('h1', `${name} has stored nothing yet`), el('p', 'Spans count once they are flushed into a block.'), arrived, sampled);
   /** @type {Share[]} */
   const attributes = breakdown?.attributes ?? [];
   const pairs = attributes.flatMap(({ name, services = [] }) => services.map((service) => ({ ...service, of: name })));
@@ -144,6 +182,7 @@ function tenantView(name, usage, { nowUnixMs, cluster }, scope) {
       el('h1', largest ? `${largest.of} of ${largest.name} is ${breakdown.isSampled ? 'about ' : ''}${percent(largest.bytes / storedBytes)} of ${size(storedBytes)}` : `${size(storedBytes)} stored`),
       !cluster && el('p', `Tenant ${name}`),
       arrived,
+      sampled,
       budgetNote('The tenant’s', budget),
       budgetNote('The cluster’s', cluster?.budget),
     ),
@@ -161,7 +200,7 @@ function tenantView(name, usage, { nowUnixMs, cluster }, scope) {
         limit < 3 * Math.max(storedBytes, usage.plateauBytes) ? limit : undefined,
       ),
     ),
-    breakdown && breakdownOf(breakdown, storedBytes, scope),
+    breakdown && breakdownOf(breakdown, usage, scope),
   ];
 }
 

@@ -2,7 +2,7 @@
 
 use hashbrown::HashMap;
 
-use super::{ONE, Rates, of_probability, of_trace_state};
+use super::{ONE, Rates, of_ingest, of_probability, of_sender, of_trace_state, product};
 
 /// The weight of each row.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -13,7 +13,8 @@ pub struct RowWeights {
 }
 
 impl RowWeights {
-    /// A span has the weight that its own `tracestate` gives, or else that of its trace ([`Rates::of_trace`]).
+    /// A span has the sender's weight that its own `tracestate` gives, or else that of its trace ([`Rates::of_trace`]). Its own
+    /// rate at ingestion multiplies either.
     ///
     /// `states` lists the rows that have a `tracestate`. `traces` returns a number for the trace of each row, and is called only
     /// if a trace has a rate.
@@ -52,9 +53,8 @@ impl RowWeights {
         }
         by_row = Vec::from_iter(traces.iter().map(|trace| by_trace.get(trace).copied().unwrap_or(ONE)));
         for (row, state) in states() {
-            if let Some(own) = of_trace_state(state) {
-                by_row[row as usize] = own;
-            }
+            let weight = &mut by_row[row as usize];
+            *weight = product(of_sender(state).unwrap_or(*weight), of_ingest(state).unwrap_or(ONE));
         }
         let roots = Vec::from_iter(roots.into_iter().map(|(row, _)| row));
         Ok(Self { by_row, roots })
@@ -108,6 +108,11 @@ mod tests {
             (0, "vivace=span:0.1", 10),
             (0, "vivace=trace:0.125", 8),
             (1, "vivace=span:0.5", 2),
+            (0, "vivace=ingest:0.1", 40),
+            (0, "vivace=ingest:0.1,ot=th:8", 20),
+            (1, "vivace=ingest:0.1", 10),
+            (2, "vivace=trace:0.5;ingest:0.1", 20),
+            (2, "vivace=ingest:0.2", 10),
         ];
         let states = || (0..).zip(rows).map(|(row, (_, state, _))| (row, state.as_bytes()));
         let traces = || Ok::<_, Infallible>(rows.iter().map(|row| row.0).collect());

@@ -195,7 +195,10 @@ impl PeerServiceParts {
                 PeerResponse::Behind(lag.into_iter().collect())
             }
             (PeerRequest::Received(tenants), Some(shards)) => {
-                PeerResponse::Received(shards.reader.usage.received_here(&tenants))
+                PeerResponse::Received(shards.reader.usage.reports.received_here(&tenants))
+            }
+            (PeerRequest::Sampling(tenants), Some(shards)) => {
+                PeerResponse::Sampling(shards.reader.usage.reports.encode_own(&tenants))
             }
             (PeerRequest::RemoteScan(request) | PeerRequest::LiveScan(request), Some(shards)) => {
                 let (runtime, reader) = (shards.reader.runtime(), Arc::clone(&shards.reader));

@@ -15,6 +15,7 @@ use comparison::selection::TRACES_MAX;
 use comparison::store::Store;
 use incidents::Detected;
 use model::TenantId;
+use model::weight::Schedule;
 use parking_lot::Mutex;
 use query::counting::CountsPlan;
 use query::metrics::{MetricsPartial, MetricsPlan};
@@ -76,6 +77,8 @@ struct Comparison<'a> {
     stored: Vec<Arc<Snapshot>>,
     /// Of each tenant.
     cuts: Vec<Cut>,
+    /// Of the tenant that has sampled at the lowest rate.
+    ingest_rates: Arc<Schedule>,
     context: QueryContext,
     /// Whether samples have the outlines of spans outside the view: a cause may lie in another team's service.
     has_outlines: bool,
@@ -98,11 +101,19 @@ impl Reader {
         let mut limits = query.limits;
         limits.bytes_max = bytes_max;
         let (context, cancel) = self.shared_context(&query.tenants, query.view.clone(), limits);
+        let records = self.node_context.sampler.records();
+        let lowest = |rates: &&Arc<Schedule>| rates.extremes(0..u64::MAX).0.to_bits();
+        let ingest_rates = query
+            .tenants
+            .iter()
+            .map(|tenant| records.rates_of(tenant))
+            .min_by_key(lowest);
         let comparison = Comparison {
             snapshot,
             tenants: &query.tenants,
             stored: self.stored_blocks(&query.tenants),
             cuts: Vec::from_iter(query.tenants.iter().map(|tenant| self.cut(tenant, TimeRange::ALWAYS))),
+            ingest_rates: ingest_rates.cloned().unwrap_or_default(),
             context,
             has_outlines: false,
             requests_max: query.requests_max,
@@ -246,6 +257,10 @@ impl Store for Comparison<'_> {
 
     fn partial_reads(&self) -> usize {
         self.partial_reads.as_ref().map_or(0, |reasons| reasons.lock().len())
+    }
+
+    fn ingest_rates(&self) -> Arc<Schedule> {
+        Arc::clone(&self.ingest_rates)
     }
 
     fn budget(&self) -> query::budget::Budget {

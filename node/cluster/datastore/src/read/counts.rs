@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use backend::api_error::ApiError;
-use backend::querier::{CountsAnswer, CountsQuery, ScanStats};
+use backend::querier::{CountsAnswer, CountsQuery, OptionalView, Reason, ScanStats};
 use counts::Counts;
 use model::TenantId;
 use query::counting::CountsPlan;
@@ -49,6 +49,22 @@ impl QuerySnapshot<'_> {
 }
 
 impl Reader {
+    /// Why the counts of a window are estimates: SDKs have sampled some of its traces without stating their rate.
+    pub(super) fn sampling_estimates(
+        &self,
+        tenants: &[TenantId],
+        window: TimeRange,
+        view: &OptionalView,
+    ) -> Vec<Reason> {
+        let times = window.start_unix_nanos..=window.end_unix_nanos;
+        let reason = |tenant| {
+            self.node_context
+                .sampler
+                .reason_for_estimate(tenant, times.clone(), view.is_some())
+        };
+        tenants.iter().filter_map(reason).collect()
+    }
+
     pub(super) async fn run_counts(
         &self,
         snapshot: Arc<QuerySnapshot<'_>>,
@@ -69,7 +85,10 @@ impl Reader {
             plan,
             filter: query.filter.clone(),
         };
-        let (counts, stats) = snapshot.counts(&query.tenants, &cuts, &plan, &context).await?;
+        let (counts, mut stats) = snapshot.counts(&query.tenants, &cuts, &plan, &context).await?;
+        stats
+            .missing
+            .extend(self.sampling_estimates(&query.tenants, window, &query.view));
         Ok(CountsAnswer {
             quick_scan: request_counts::quick_scan(&stored, &query.plan),
             has_few_spans: request_counts::has_few_spans(&stored, &query.plan),

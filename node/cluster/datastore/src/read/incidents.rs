@@ -253,7 +253,7 @@ impl Host for Reader {
 
     fn received(&self) -> BoxFuture<'_, BTreeMap<TenantId, u64>> {
         Box::pin(async {
-            let (received, _) = self.usage.received(&[]).await;
+            let received = self.usage.reports.of_cluster(&[]).await.received();
             received
                 .into_iter()
                 .map(|(tenant, received)| (tenant, received.spans))

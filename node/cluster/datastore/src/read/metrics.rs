@@ -111,6 +111,12 @@ impl Reader {
         };
         let is_cut = cut.expired_until > query.plan.intervals().window().start_unix_nanos;
         stats.missing.extend(cut.mark.filter(|_| is_cut));
+        if query.plan.extrapolates() {
+            let window = query.plan.widest_window();
+            stats
+                .missing
+                .extend(self.sampling_estimates(&query.tenants, window, &query.view));
+        }
         Ok((aggregates, stats))
     }
 

@@ -3,13 +3,11 @@
 //! The catalog is walked once for each revision and tick of the ring's time, however many callers ask. Only the ring's
 //! leader exports gauges, so that a sum over the nodes counts each tenant once.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::usage::{BudgetState, Received, Report, Totals};
+use ::usage::{BudgetState, Report, Totals};
 use catalog::CatalogView;
-use consensus::ring::NodeState;
 use lifecycle::Erasures;
 use model::TenantId;
 use parking_lot::Mutex;
@@ -24,12 +22,11 @@ use shard::read::blocks::Blocks;
 use shard::usage::breakdown::Sampler;
 
 use crate::membership::ring::RingClient;
+use crate::sampling::reports::Reports;
 use backend::querier::{Consistency, UsageQuery};
 use context::NodeContext;
 use peer::PeerTransport;
-use peer::call::GetReceived;
 
-const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The age up to which figures serve callers that ask for each tenant in turn.
 const RECENT_NANOS: u64 = 30 * 1_000_000_000;
 
@@ -45,7 +42,7 @@ pub(crate) struct Accounts {
 pub(crate) struct Usage {
     context: NodeContext,
     ring: Arc<RingClient>,
-    peers: Option<PeerTransport>,
+    pub(crate) reports: Arc<Reports>,
     sampler: Sampler,
     latest: Mutex<Option<Arc<Accounts>>>,
 }
@@ -60,7 +57,7 @@ impl Usage {
         let usage = Arc::new(Self {
             context: context.clone(),
             ring: Arc::clone(ring),
-            peers,
+            reports: Arc::new(Reports::new(context, ring, peers)),
             sampler: Sampler::new(Arc::clone(blocks)),
             latest: Mutex::default(),
         });
@@ -124,35 +121,6 @@ impl Usage {
         })
     }
 
-    /// The spans that this node has received from `tenants`, or from all if there are none.
-    pub(crate) fn received_here(&self, tenants: &[TenantId]) -> Vec<(TenantId, Received)> {
-        let unix_ms = self.context.clock.unix_nanos() / 1_000_000;
-        self.context.metrics.ingest_stats.received(tenants, unix_ms)
-    }
-
-    /// [`Usage::received_here`] of all nodes together, and the reason if some are left out.
-    pub(super) async fn received(&self, tenants: &[TenantId]) -> (BTreeMap<TenantId, Received>, Option<String>) {
-        let mut sums = BTreeMap::from_iter(self.received_here(tenants));
-        let view = self.ring.ring_view();
-        let others = view.state.nodes.values();
-        let others: Vec<_> = others
-            .filter(|node| node.id != self.ring.node() && node.state != NodeState::Lost)
-            .map(|node| node.id)
-            .collect();
-        let Some(peers) = self.peers.as_ref().filter(|_| !others.is_empty()) else {
-            return (sums, None);
-        };
-        let tenants = tenants.to_vec();
-        let responses = peers.ask_all(&others, GetReceived { tenants }, PEER_TIMEOUT).await;
-        let silent = others.len() - responses.len();
-        for (tenant, more) in responses.into_iter().flat_map(|(_, counts)| counts) {
-            sums.entry(tenant).or_default().add(&more);
-        }
-        let nodes = others.len() + 1;
-        let reason = format!("received spans lack those of {silent} of {nodes} nodes, which did not answer");
-        (sums, (silent > 0).then_some(reason))
-    }
-
     /// The totals of every tenant and of the cluster.
     pub(crate) async fn of_all(self: &Arc<Self>) -> Report {
         let query = UsageQuery {
@@ -168,7 +136,8 @@ impl Usage {
         let tenants = query.tenants.as_deref().unwrap_or_default();
         let this = Arc::clone(self);
         let walking = tokio::task::spawn_blocking(move || this.accounts(true));
-        let (received, silent) = self.received(tenants).await;
+        let of_nodes = self.reports.of_cluster(tenants).await;
+        let received = of_nodes.received();
         let accounts = walking.await.expect("walking a catalog does not panic");
         let mut report = match &query.tenants {
             None => accounts.report.clone(),
@@ -183,12 +152,17 @@ impl Usage {
                 ..Report::default()
             },
         };
-        report.missing.extend(silent);
+        report.missing.extend(of_nodes.gap());
         for tenant in tenants.iter().chain(received.keys()) {
             let known = accounts.report.tenants.get(tenant.as_str()).cloned();
             let mut usage = known.unwrap_or_else(|| shard::usage::without_blocks(&accounts.limits, tenant.as_str()));
             usage.totals.received = received.get(tenant).copied().unwrap_or_default();
             report.tenants.insert(tenant.to_string(), usage);
+        }
+        for (tenant, usage) in &mut report.tenants {
+            usage.sampling = TenantId::new(tenant)
+                .ok()
+                .and_then(|tenant| self.context.sampler.sampling_of(&tenant));
         }
         if let Some(cluster) = &mut report.cluster {
             received.values().for_each(|more| cluster.totals.received.add(more));
@@ -211,6 +185,7 @@ impl Usage {
             }
             let (breakdown, unread) = self.sampler.breakdown(&accounts.view, stored, &hiding.traces).await;
             usage.breakdown = Some(breakdown);
+            usage.add_savings();
             if unread > 0 {
                 let reason = format!("{unread} reads of blocks of {tenant} failed; their bytes count for \"others\"");
                 report.missing.push(reason);
@@ -290,6 +265,14 @@ impl Collector for UsageGauges {
             }
             if let Some(value) = value(&cluster.totals) {
                 gauge(value).encode(encoder.encode_descriptor(of_cluster, &help, None, MetricType::Gauge)?)?;
+            }
+        }
+        let help = "The share of traces that sampling at ingestion keeps now; only the ring's leader reports it";
+        let mut family = encoder.encode_descriptor("tenant_sampling_ratio", help, None, MetricType::Gauge)?;
+        for tenant in report.tenants.keys().filter_map(|name| TenantId::new(name).ok()) {
+            if let Some(sampling) = usage.context.sampler.sampling_of(&tenant) {
+                let ratio = ConstGauge::new(sampling::rate_of(sampling.percent));
+                ratio.encode(family.encode_family(&[("tenant", tenant.as_str())])?)?;
             }
         }
         let help = "Stored bytes and those that wait for their deletion; only the ring's leader reports it";

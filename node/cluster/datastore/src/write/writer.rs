@@ -133,6 +133,7 @@ impl Writer {
                 .map(|(reason, _)| (reason.label(), outcome.reason(reason, &limits)))
                 .collect(),
             cut: outcome.changes().collect(),
+            ..IngestOutcome::default()
         })
     }
 }

@@ -1,9 +1,9 @@
 //! Remote sampling: Jaeger's strategies file, and the responses to SDKs over HTTP and gRPC.
 //!
 //! As in Jaeger, the operations of the default strategy apply to every service that does not override them, and a
-//! rate-limiting strategy of an operation is ignored. Adaptive sampling is not implemented.
+//! rate-limiting strategy of an operation is ignored. A tenant's own strategies come from the crate `sampling`.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
 use model::versioned::write_message;
@@ -88,6 +88,27 @@ impl Strategies {
         Ok(Self { rate, ..parsed })
     }
 
+    /// The strategies of one service, with these probabilities first. Without one for the `others`, the file's still apply to them.
+    pub fn overridden(&self, service: &str, operations: BTreeMap<String, f64>, others: Option<f64>) -> Self {
+        let probabilistic = |(operation, param)| Strategy {
+            service: String::new(),
+            operation,
+            sampler: Sampler::Probabilistic,
+            param,
+            operation_strategies: None,
+        };
+        let of_file = self.resolve(service);
+        let rate = others.unwrap_or(of_file.other_operations);
+        let inherited = of_file.operations.into_iter().filter(|_| others.is_none()).cloned();
+        Self {
+            default_strategy: Some(Strategy {
+                operation_strategies: Some(operations.into_iter().map(probabilistic).chain(inherited).collect()),
+                ..probabilistic((String::new(), rate))
+            }),
+            ..Self::uniform(rate)
+        }
+    }
+
     fn resolve(&self, service: &str) -> ResolvedStrategy<'_> {
         let default = self.default_strategy.as_ref();
         let own = self
@@ -139,7 +160,7 @@ impl Strategies {
 
     /// Responds to `SamplingStrategyParameters` with a `SamplingStrategyResponse`.
     pub fn to_protobuf(&self, request: &[u8]) -> Result<Vec<u8>> {
-        let resolved = self.resolve(&protobuf::text(request, 1)?);
+        let resolved = self.resolve(&service_in(request)?);
         let probabilistic = |out: &mut Vec<u8>, rate: f64| {
             write_message(out, 2, |out| write_fixed64(out, 1, rate.to_bits()));
         };
@@ -166,4 +187,9 @@ impl Strategies {
         }
         Ok(out)
     }
+}
+
+/// The service for which `SamplingStrategyParameters` ask.
+pub fn service_in(request: &[u8]) -> Result<String> {
+    Ok(protobuf::text(request, 1)?.to_string())
 }

@@ -15,6 +15,7 @@ mod filters;
 mod fixture;
 mod ground_truth;
 mod incidents;
+mod ingest_rates;
 mod late_spans;
 mod misleading;
 mod planning;

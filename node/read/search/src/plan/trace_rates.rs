@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use model::BlockId;
 use model::column::slice_at;
 use model::times::JOINED_WITHIN_NANOS;
-use model::weight::{JAEGER_RATE_KEY, Rates};
+use model::weight::{Rates, TRACE_RATE_KEYS};
 use query::source::TimeRange;
 use shard::read::blocks::OpenBlock;
 use shard::read::cache::{Key, Kind, Stored};
@@ -40,7 +40,9 @@ impl Key for HasRatesKey {
 }
 
 fn may_have_rates(block: &OpenBlock) -> bool {
-    block.index().may_have_key(JAEGER_RATE_KEY.as_bytes())
+    TRACE_RATE_KEYS
+        .iter()
+        .any(|key| block.index().may_have_key(key.as_bytes()))
 }
 
 /// Whether the tails may have such a root, or a block that shares traces with them or with a block in `window`. A leader passes no

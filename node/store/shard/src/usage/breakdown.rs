@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ::usage::savings::NO_SERVICE;
 use ::usage::{Breakdown, OTHERS, Share};
 use block::{Block, Columns, Field, RowGroup, RowGroupSizes, SpanPart};
 use catalog::{BlockRecord, CatalogView};
@@ -288,7 +289,7 @@ impl Sums {
         let read: f64 = operations().map(|operation| operation.bytes).sum();
         let data_share = (draw.block.record.bytes as f64 / draw.block.bytes.max(1) as f64).min(1.0);
         let scale = draw.bytes * data_share / read;
-        let service = |name: &Option<Arc<[u8]>>| text(name.as_deref(), "(no service)");
+        let service = |name: &Option<Arc<[u8]>>| text(name.as_deref(), NO_SERVICE);
         let mut charge = |part: String, service: String, bytes: f64| {
             *self.parts.entry(part).or_default().entry(service).or_default() += bytes;
         };
@@ -332,6 +333,7 @@ impl Sums {
             bytes: bytes.round() as u64,
             spans: spans.map(|spans| (spans * span_scale).round() as u64),
             services: Vec::new(),
+            saving: None,
         };
         let (mut services, mut names) = (BTreeMap::<&str, Amount>::new(), Vec::new());
         for ((service, name), amount) in &self.operations {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use redaction::{Keys, Redactor};
 use serde_json::{Value, json};
+use settings::sampling::{Goal, goal_of};
 use settings::{AccessMode, AccessSettings, NodeSettings, Role};
 use vivace_operator::cluster::{Cluster, Problem};
 use vivace_operator::objects::{DiscoveredKinds, Objects};
@@ -136,6 +137,21 @@ impl Facts {
             self.add_at_least(&format!("{tenant}'s trace size"), limits.trace_bytes_max.0);
             self.add_at_least(&format!("{tenant}'s spans in a trace"), limits.trace_spans_max.into());
             self.add_at_least(&format!("{tenant}'s live traces"), limits.live_traces_max.into());
+            let (percent, target) = (limits.sampling.percent_max(), limits.sampling.spans_per_second);
+            self.add_at_least(&format!("{tenant}'s sampled share"), (percent * 1e6) as u64);
+            self.add_at_least(&format!("{tenant}'s sampled spans"), target.unwrap_or(u64::MAX));
+            for (service, operation) in [("web", "pay"), ("other", "other")] {
+                let goal = goal_of(&limits.sampling_strategies, Some(service), Some(operation));
+                for traffic in [0.1, 10.0, 1e6] {
+                    let rate = match goal {
+                        Some(Goal::Percent(percent)) => percent / 100.0,
+                        Some(Goal::TracesPerSecond(target)) => (target / traffic).min(1.0),
+                        None => 0.001,
+                    };
+                    let subject = format!("the share of {tenant}'s {operation} that is sent at {traffic} a second");
+                    self.add_at_least(&subject, (rate * 1e12) as u64);
+                }
+            }
 
             let mut rules = settings::redaction::with_defaults(&limits.redact, &limits.redact_disabled);
             for rule in &mut rules {

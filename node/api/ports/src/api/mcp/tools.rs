@@ -472,7 +472,11 @@ impl Api {
             .await?;
         admit_lookup(&found)?;
         if found.trace.is_empty() {
-            return Err(refuse(format!("there is no trace {trace_id}")));
+            let reasons = found.stats.missing.iter().map(|reason| format!(": {reason}"));
+            return Err(refuse(format!(
+                "there is no trace {trace_id}{}",
+                String::from_iter(reasons)
+            )));
         }
         let found = self.classified(&caller, found).await?;
         let bytes_max = self.settings.query.response_bytes_max;

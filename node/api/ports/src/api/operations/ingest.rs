@@ -47,6 +47,14 @@ impl Api {
         {
             page["thinnedBeforeMs"] = json!(until / 1_000_000);
         }
+        let samplings = tenants
+            .iter()
+            .filter_map(|tenant| self.context.sampler.sampling_of(tenant));
+        let percent = samplings.map(|sampling| sampling.percent).reduce(f64::min);
+        if percent.is_some() || stats.sampled_out_spans > 0 {
+            page["sampling"] =
+                json!({"percent": percent.unwrap_or(100.0), "sampled_out_spans": stats.sampled_out_spans});
+        }
         Ok(json_page(&page))
     }
 }

@@ -24,6 +24,8 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> EncodedAnswer {
 /// The version of Tempo whose API Vivace implements; see docs/reference/tempo-compatibility.md.
 const API_VERSION: &str = "3.1.0";
 
+const SAMPLING_LINES_MAX: usize = 20;
+
 /// Grafana detects features from this response: below version 2.2.0 it assumes no streaming. Vivace's own version is
 /// reported as the branch.
 pub(crate) fn build_info() -> EncodedAnswer {
@@ -60,10 +62,11 @@ pub(crate) fn overview(api: &Api, patterns: Vec<&str>) -> EncodedAnswer {
     let cluster = &api.settings.node.cluster;
     let state = if api.readiness.is_ready() { "ready" } else { "not ready" };
     text(&format!(
-        "vivace {} ({})\ncluster {cluster}\n{state}\n{}\n{}\n{}",
+        "vivace {} ({})\ncluster {cluster}\n{state}\n{}\n{}{}\n{}",
         telemetry::VERSION,
         telemetry::revision(),
         api.access.summary(),
+        sampling_lines(api),
         api.notices.lines(),
         patterns
             .into_iter()
@@ -71,6 +74,20 @@ pub(crate) fn overview(api: &Api, patterns: Vec<&str>) -> EncodedAnswer {
             .collect::<Vec<_>>()
             .join("\n")
     ))
+}
+
+/// The tenants of which this node has sampled out the most spans.
+fn sampling_lines(api: &Api) -> String {
+    let mut received = api.metrics.ingest_stats.received(&[], 0);
+    received.sort_by_key(|(tenant, of)| (std::cmp::Reverse(of.sampled_out_spans), tenant.clone()));
+    let lines = received.iter().filter_map(|(tenant, of)| {
+        let sampling = api.context.sampler.sampling_of(tenant)?;
+        Some(format!(
+            "tenant {tenant} {sampling}; this node has sampled out {} of {} spans\n",
+            of.sampled_out_spans, of.spans
+        ))
+    });
+    lines.take(SAMPLING_LINES_MAX).collect()
 }
 
 /// The settings as YAML, with the memory budgets filled in.

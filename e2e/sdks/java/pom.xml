@@ -1,0 +1,22 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>dev.vivace</groupId>
+  <artifactId>sender</artifactId>
+  <version>0</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+    <otel.version>1.68.0</otel.version>
+  </properties>
+  <dependencies>
+    <dependency>
+      <groupId>io.opentelemetry</groupId>
+      <artifactId>opentelemetry-exporter-otlp</artifactId>
+      <version>${otel.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>io.opentelemetry</groupId>
+      <artifactId>opentelemetry-sdk-extension-jaeger-remote-sampler</artifactId>
+      <version>${otel.version}</version>
+    </dependency>
+  </dependencies>
+</project>
