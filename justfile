@@ -32,6 +32,11 @@ references:
     UPDATE_EXPECT=1 cargo test -p vivace-server -p vivace-commands --lib --test it reference
     UPDATE_EXPECT=1 cargo test -p vivace-settings --lib schema
 
+# the screenshots of the manual and the README, from the tutorial's traffic; needs Chromium and its driver
+screenshots:
+    cargo build -p vivace-server --bin vivace
+    UPDATE_EXPECT=1 VIVACE_BIN=$PWD/target/debug/vivace cargo test -p vivace-e2e --test e2e ui_pictures -- --ignored
+
 # the manual as a site, at http://localhost:3000; needs mdbook and jq
 manual:
     mdbook serve docs

@@ -96,8 +96,7 @@ impl Browser {
             _driver: driver,
             client,
         };
-        let screen = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
-        browser.devtools("Emulation.setDeviceMetricsOverride", &screen).await?;
+        browser.resize(width, height).await?;
         let scheme = if options.dark { "dark" } else { "light" };
         let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
         browser.devtools("Emulation.setEmulatedMedia", &media).await?;
@@ -218,6 +217,20 @@ impl Browser {
         let pointer =
             json!({"type": "pointer", "id": "mouse", "parameters": {"pointerType": "mouse"}, "actions": moves});
         self.post("/actions", &json!({"actions": [pointer]})).await.map(drop)
+    }
+
+    /// Sets the size of the page, in pixels.
+    pub async fn resize(&self, width: u32, height: u32) -> anyhow::Result<()> {
+        let screen = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        self.devtools("Emulation.setDeviceMetricsOverride", &screen)
+            .await
+            .map(drop)
+    }
+
+    /// The visible part of the page, as PNG.
+    pub async fn screenshot(&self) -> anyhow::Result<Vec<u8>> {
+        let answer = self.devtools("Page.captureScreenshot", &json!({})).await?;
+        crate::base64::decode(answer["data"].as_str().context("the browser has sent no picture")?)
     }
 
     /// Console errors and Content Security Policy violations since the last call.

@@ -19,7 +19,7 @@
 //! | `self_tracing` | a node's traces of its own work | the binary |
 //! | `store_outage`, `store_refusals` | an unreachable or refusing object store | the binary; tools for some |
 //! | `tempo_clients` | the requests of Tempo's clients and Grafana | the binary |
-//! | `ui`, `ui_trace`, `ui_causes`, `ui_async`, `ui_clusters`, `ui_history`, `ui_links`, `ui_requests`, `ui_sign_in`, `tutorial` | the web UI in a real browser | the binary, Chromium and its driver |
+//! | `ui`, `ui_trace`, `ui_causes`, `ui_async`, `ui_charts`, `ui_clusters`, `ui_history`, `ui_links`, `ui_pictures`, `ui_requests`, `ui_sign_in`, `tutorial` | the web UI in a real browser | the binary, Chromium and its driver |
 //! | `ui_incidents` | the screens during consecutive faults | those, and libfaketime |
 //! | `operator` | the operator on etcd, kube-apiserver and kube-controller-manager | both binaries, tools |
 //! | `scenarios` | multi-node scenarios shared by `operator` and `real_node` | |
@@ -86,12 +86,14 @@ mod ui;
 mod ui_agents;
 mod ui_async;
 mod ui_causes;
+mod ui_charts;
 mod ui_clusters;
 mod ui_counts;
 mod ui_filters;
 mod ui_history;
 mod ui_incidents;
 mod ui_links;
+mod ui_pictures;
 mod ui_requests;
 mod ui_search;
 mod ui_sign_in;

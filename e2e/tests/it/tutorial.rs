@@ -8,8 +8,8 @@ use serde_json::json;
 use vivace_e2e::browser::{Browser, Options};
 use vivace_e2e::process::{Node, Process};
 
-use crate::fixture::{binary, fixture};
-use crate::ui_causes::text_of;
+use crate::fixture::{Fixture, binary, fixture};
+use crate::ui_causes::{text_of, value};
 
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
@@ -38,17 +38,15 @@ fn assert_shows(printed: &str, shown: &str) {
 }
 
 /// Clicks the link or button that the tutorial names in italics.
-async fn click(browser: &Browser, text: &str) {
+pub(crate) async fn click(browser: &Browser, text: &str) {
     assert!(TUTORIAL.contains(&format!("*{text}*")), "{text}");
     let found = format!("[...document.querySelectorAll('a, button')].find((one) => one.innerText === '{text}')");
     let clicked = format!("{found} && !{found}.click()");
     browser.until(&clicked).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium"]
-async fn the_tutorial_leads_to_the_slow_pod() {
-    let fixture = fixture("tutorial", json!({}));
+/// Runs the tutorial's first two commands. Returns the node, and the load once that has sent its history.
+pub(crate) async fn start_demo(fixture: &Fixture) -> (Node, Process) {
     let (folder, mut commands) = (fixture.scratch.path(), commands());
     let ports = "--otlp-grpc-listen 127.0.0.1:0 --otlp-http-listen 127.0.0.1:0 --http-listen 127.0.0.1:0";
     let mut serve = shell(&format!("{} {ports}", commands.next().unwrap().0));
@@ -67,8 +65,16 @@ async fn the_tutorial_leads_to_the_slow_pod() {
     let mut load = Process::start("load", load, folder).await.unwrap();
     let first_line = load.line(Duration::from_secs(120), |line| Some(line.to_owned()));
     assert_shows(&first_line.await.unwrap(), shown);
+    (node, load)
+}
 
-    for (arguments, shown) in commands {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn the_tutorial_leads_to_the_slow_pod() {
+    let fixture = fixture("tutorial", json!({}));
+    let (node, mut load) = start_demo(&fixture).await;
+    let (folder, url) = (fixture.scratch.path(), node.http_url());
+    for (arguments, shown) in commands().skip(2) {
         let output = shell(&format!("{arguments} --url {url}")).output().unwrap();
         let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert_eq!(
@@ -87,6 +93,13 @@ async fn the_tutorial_leads_to_the_slow_pod() {
     click(&browser, "Compare with a normal trace").await;
     let selected = "document.querySelector('.pair-row[aria-selected=true]')?.innerText.includes('Payment/Charge')";
     browser.until(selected).await.unwrap();
+    // A declined card would suggest that the slow pod fails orders.
+    let failed = value(
+        &browser,
+        "document.querySelectorAll('.pair-row.failed, .trace-head .error').length",
+    )
+    .await;
+    assert_eq!(failed, 0);
     browser.run("history.back()", &[]).await.unwrap();
     click(&browser, "Show spans").await;
     browser.until("document.querySelector('.row.found')").await.unwrap();

@@ -105,7 +105,9 @@ async fn a_pasted_trace_id_opens_its_trace() {
 #[ignore = "needs Chromium"]
 async fn the_peak_of_the_errors_leads_to_failed_traces() {
     let (node, browser, _fixture) = open_shop("ui::errors", Options::default()).await;
-    browser.open(&format!("{}/?since=15m", node.http_url())).await.unwrap();
+    // The shop's failures do not reach its root requests, which home counts.
+    let address = format!("{}/?service=payment&since=15m", node.http_url());
+    browser.open(&address).await.unwrap();
     click_peak(&browser, ".card .line.failed").await;
     browser
         .until("location.search.includes('span:failed+%3D+true')")

@@ -90,3 +90,78 @@ async fn counts_agree_in_a_view() {
     )
     .await;
 }
+
+/// `gate` has no environment, and calls `books` in two. Only some pods of `books` have the preferred attributes.
+fn mixed_deployments() -> ExportTraceServiceRequest {
+    let deployments: [(u64, &[(&str, &str)]); 4] = [
+        (
+            3,
+            &[
+                ("k8s.pod.name", "web-1"),
+                ("service.version", "2.0"),
+                ("container.image.tag", "latest"),
+            ],
+        ),
+        (5, &[("container.image.tag", "latest")]),
+        (7, &[("k8s.pod.name", "web-5d8f7c9b6-x2k4q")]),
+        (
+            11,
+            &[
+                ("deployment.environment.name", "prod"),
+                ("container.image.tag", "latest"),
+            ],
+        ),
+    ];
+    let mut resource_spans = Vec::new();
+    for (requests, attributes) in deployments {
+        for request in 0..requests {
+            let step = |id: u32, kind: SpanKind| Span {
+                trace_id: u128::from(100 * requests + request).to_be_bytes().into(),
+                kind: kind as i32,
+                ..span((id, id - 1), "Get", now() - 60_000 * MILLI, (0, 9))
+            };
+            resource_spans.push(of_service(
+                "gate",
+                vec![step(1, SpanKind::Server), step(2, SpanKind::Client)],
+            ));
+            let mut books = of_service("books", vec![step(3, SpanKind::Server)]);
+            let common = [
+                ("service.name", "books"),
+                ("host.name", "node-1"),
+                ("deployment.environment", "stage"),
+            ];
+            let all = common.iter().chain(attributes).map(|(key, value)| text(key, value));
+            books.resource.as_mut().unwrap().attributes = all.collect();
+            resource_spans.push(books);
+        }
+    }
+    for gate in resource_spans.iter_mut().step_by(2) {
+        gate.resource.as_mut().unwrap().attributes = vec![text("service.name", "gate")];
+    }
+    ExportTraceServiceRequest { resource_spans }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn pods_releases_and_callers_of_an_environment_open_what_they_count() {
+    let (node, browser, _fixture) = open_node("ui::mixed_counts", json!({}), Options::default()).await;
+    let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
+    assert_eq!(otlp.export(mixed_deployments()).await, Reply::Accepted);
+    for (table, name, count) in [
+        ("pods", "web-1", 3),
+        ("pods", "node-1", 5),
+        ("releases", "latest", 5),
+        ("releases", "5d8f7c9b6", 7),
+        ("calls", "gate", 15),
+    ] {
+        visit(&node, &browser, "service=books&env=stage&since=1h").await;
+        let row = format!(
+            "[...document.querySelectorAll('.{table} tr')].find((row) => row.cells[0].innerText.includes('{name}'))"
+        );
+        let click = format!("((link) => link && !link.click() && link.innerText)({row}?.querySelector('a.count'))");
+        assert_eq!(browser.until(&click).await.unwrap(), count.to_string(), "{name}");
+        let found = text_of(&browser, ".matches", "matching").await;
+        assert!(found.starts_with(&format!("{count} matching")), "{name}: {found}");
+    }
+    browser.end().await.unwrap();
+}

@@ -536,6 +536,7 @@ Counts:
     all: {anyOf: [{$ref: "#/components/schemas/Curves"}, {type: "null"}], description: "With `by=service`, `operation` or `peer`: the sum of the rows. Null without spans."}
     roots: {anyOf: [{$ref: "#/components/schemas/Curves"}, {type: "null"}], description: "With `by=service`: the requests from outside. Null without any."}
     callers: {type: array, items: {$ref: "#/components/schemas/Caller"}, description: With `by=call`.}
+    allCallers: {$ref: "#/components/schemas/AllCallers"}
     linking: {type: array, items: {$ref: "#/components/schemas/LinkingService"}, description: With `by=call`.}
     seconds: {type: number, format: double, description: "With `by=statement`: the total time of all statements."}
     rowCount: {type: integer, format: int64, description: "With `by=statement`: the number of rows before `limit`."}
@@ -572,13 +573,16 @@ CountsRow:
 RequestsRow:
   type: object
   description: "With `by=service`, `operation` or `pod`."
-  required: [service, namespace, isIncoming, spans, count, failed, p50, p95, p99, p9999, counts]
+  required: [service, namespace, isIncoming, filter, spans, count, failed, p50, p95, p99, p9999, counts]
   properties:
     service: {type: string}
     namespace: {type: string}
     operation: {type: string, description: With `by=operation`.}
     pod: {type: string, description: With `by=pod`.}
-    release: {type: string, description: With `by=pod`.}
+    release: {type: string, description: "With `by=pod`: the version, else the image tag, else the pod-template hash."}
+    filter: {type: string, description: A TraceQL condition for the requests.}
+    podFilter: {type: string, description: "With `by=pod`: a condition for the pod's requests, of any release."}
+    releaseFilter: {type: string, description: "With `by=pod`, if the row has a release: a condition for its requests, on any pod."}
     isIncoming: {type: boolean, description: Whether some of the service's requests are server or consumer spans.}
     isPresumed: {type: boolean, description: Present if the requests are internal spans whose parents are not seen.}
     spans: {type: integer, format: int64, description: As received.}
@@ -601,6 +605,7 @@ CallRow:
     peerNamespace: {type: string, description: If the peer is a service.}
     system: {type: string, description: "If the peer is a database, such as `postgresql`."}
     unanswered: {$ref: "#/components/schemas/UnansweredCalls"}
+    query: {type: string, description: "With `env`, if one end of the calls is outside of it: a TraceQL search for the calls, which includes the environment."}
     filter: {type: string, description: A TraceQL condition for the calls.}
     spans: {type: integer, format: int64, description: As received.}
     count: {type: number, format: double, description: Corrected by sampling weights.}
@@ -660,7 +665,7 @@ SlowestRow:
     seconds: {type: number, format: double, description: The span's duration.}
 Curves:
   type: object
-  required: [spans, count, failed, p50, p95, p99, p9999, counts, failures, p50s, p95s, p99s]
+  required: [spans, count, failed, p50, p95, p99, p9999, counts, failures, p50s, p95s, p99s, filter]
   properties:
     spans: {type: integer, format: int64, description: As received.}
     count: {type: number, format: double, description: Corrected by sampling weights.}
@@ -674,16 +679,25 @@ Curves:
     p50s: {type: array, items: {type: [number, "null"], format: double}, description: "Seconds, by step; null for a step without spans."}
     p95s: {type: array, items: {type: [number, "null"], format: double}, description: Likewise.}
     p99s: {type: array, items: {type: [number, "null"], format: double}, description: Likewise.}
-    filter: {type: string, description: "Only in `roots`: a TraceQL condition for the requests."}
+    filter: {type: string, description: A TraceQL condition for the requests or calls.}
 Caller:
   type: object
   description: The sum of a service's outgoing calls.
-  required: [service, namespace, count, failed]
+  required: [service, namespace, count, failed, filter]
   properties:
+    filter: {type: string, description: A TraceQL condition for the calls.}
     service: {type: string}
     namespace: {type: string}
     count: {type: number, format: double}
     failed: {type: number, format: double}
+AllCallers:
+  type: object
+  description: The sum of the outgoing calls of all chosen services.
+  required: [count, failed, filter]
+  properties:
+    count: {type: number, format: double}
+    failed: {type: number, format: double}
+    filter: {type: string, description: A TraceQL condition for the calls.}
 LinkingService:
   type: object
   description: A service whose spans for a queue have links.

@@ -290,7 +290,7 @@ paths:
         - {name: peer, in: query, description: "With `by=call` or `by=statement`: only this database, host or queue. The former has its curves in `all`.", schema: *text}
         - &peerType {name: type, in: query, description: The type of `peer`., schema: {type: string, enum: [database, host, queue]}}
         - &peerSystem {name: system, in: query, description: "The database system of `peer`, such as `postgresql`.", schema: *text}
-        - &onlyEnv {name: env, in: query, description: Only this environment., schema: *text}
+        - &onlyEnv {name: env, in: query, description: "Only this environment; `(none)` for spans without one.", schema: *text}
         - {name: q, in: query, description: Only the spans that this TraceQL search finds. They are scanned., schema: *text}
         - {name: rows, in: query, description: "With `false`, the answer has only the totals.", schema: {type: boolean, default: true}}
         - {name: limit, in: query, description: "The most rows: by default 500 with `by=statement`, and 100 with `by=slowest`.", schema: {type: integer, maximum: 1000}}
@@ -320,6 +320,7 @@ paths:
         - *peerType
         - *peerSystem
         - {name: status, in: query, description: "Only groups with one of these, such as `new,regressed`.", schema: *text}
+        - {name: text, in: query, description: "Only groups with all these words, or whose error is this message without its values. At most 4,096 bytes.", schema: *text}
         - {name: limit, in: query, description: The most groups., schema: {type: integer, default: 100, maximum: 1000}}
         - *prefer
         - *start
@@ -393,7 +394,7 @@ paths:
       parameters: &surveyed
         - {name: service, in: query, description: Only this service., schema: *text, example: checkout}
         - {name: operation, in: query, description: Only this endpoint., schema: *text}
-        - {name: env, in: query, description: Only this environment., schema: *text}
+        - {name: env, in: query, description: "Only this environment; `(none)` for spans without one.", schema: *text}
         - {name: q, in: query, description: "A TraceQL filter, instead of `service`, `operation` and `env`.", schema: *text}
         - *start
         - *end
@@ -419,7 +420,7 @@ paths:
       parameters:
         - {name: by, in: query, description: The subject of a series., schema: {type: string, enum: [service, operation], default: service}}
         - {name: service, in: query, description: Only this service., schema: *text}
-        - {name: env, in: query, description: Only this environment., schema: *text}
+        - {name: env, in: query, description: "Only this environment; `(none)` for spans without one.", schema: *text}
         - {name: window, in: query, description: Up to eight durations that end now., schema: {type: string, default: "5m,30m,1h,6h"}}
         - {name: threshold, in: query, description: Up to eight durations above which a request is slow., schema: {type: string, default: 500ms}}
         - *tenant
@@ -445,7 +446,7 @@ paths:
       summary: The records of open and past incidents, or one of them with its reports
       parameters:
         - {name: id, in: query, description: "Only this incident, with its example traces and as Markdown and HTML.", schema: *text}
-        - {name: env, in: query, description: Only this environment., schema: *text}
+        - {name: env, in: query, description: "Only this environment; `(none)` for spans without one.", schema: *text}
         - {name: service, in: query, description: Only incidents that lie in this service or affect it., schema: *text}
         - {name: namespace, in: query, description: The namespace of that service., schema: *text}
         - {name: pending, in: query, description: "`true` also lists the changes that are too young to open an incident.", schema: *text}
@@ -467,7 +468,7 @@ paths:
         - {name: new, in: query, description: "A version, image tag, pod-template hash, Deployment or TraceQL filter. Default: the newest pods.", schema: *text}
         - {name: old, in: query, description: "As `new`. Default: the other pods.", schema: *text}
         - {name: namespace, in: query, description: Only pods of this namespace., schema: *text}
-        - {name: env, in: query, description: "Only pods of this environment. Default: each environment that has a rollout is judged, and a failure in any decides.", schema: *text}
+        - {name: env, in: query, description: "Only pods of this environment, or `(none)` for those without one. Default: each environment that has a rollout is judged, and a failure in any decides.", schema: *text}
         - {name: ignore, in: query, description: "Findings that contain one of these texts, with commas, do not fail.", schema: *text}
         - {name: ok, in: query, description: "Verdicts other than these are 409. Default: all, and `pass,inconclusive` for the payload of Flagger.", schema: *text}
         - {name: q, in: query, description: Compares the requests that this TraceQL search finds in place of versions., schema: *text}

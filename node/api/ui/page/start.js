@@ -8,7 +8,7 @@
 import { between, edges, go, href, LEAD_SECONDS, parse, read, windowOf } from './core/url_state.js';
 import { endRequests } from './core/api_client.js';
 import { loadSettings, settings } from './core/settings.js';
-import { keepReadersPlace } from './core/reading.js';
+import { keepingFocus, keepReadersPlace } from './core/reading.js';
 import { defaultWindow } from './core/scope.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
@@ -168,9 +168,11 @@ async function draw() {
     // The retention is known only now.
     if (name === 'search' && seeksWords(queryOf(state.q ?? ''))) frame(read(), name);
     const place = el(`div.screen.${name}`);
-    replace(byId('screen'), place);
-    // The URL may have changed while the module was loaded.
-    mine.screen = module.open(place, read(), context);
+    mine.screen = keepingFocus(byId('screen'), () => {
+      replace(byId('screen'), place);
+      // The URL may have changed while the module was loaded.
+      return module.open(place, read(), context);
+    });
     restoreScroll();
     // The screen has asked for its counts by now, and the header may share them.
     await loading;

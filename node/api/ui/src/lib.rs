@@ -126,6 +126,7 @@ files![
     "search/distribution.js",
     "search/facets.js",
     "search/filters.js",
+    "search/hints.js",
     "search/listing.js",
     "search/match_plot.js",
     "search/matched.js",

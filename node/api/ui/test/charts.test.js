@@ -3,9 +3,11 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
+import { heightScale, nearestPoint } from '../page/components/line_chart.js';
+import { labelAmong } from '../page/core/traceql.js';
 import { differingValues } from '../page/search/compared_values.js';
 import { asOneSpan } from '../page/search/filters.js';
-import { chartOf, chartQuery, MEASURES, needsField, operandsOf, spansOfSeries } from '../page/search/metrics_query.js';
+import { chartOf, chartQuery, failureShares, MEASURES, needsField, operandsOf, spansOfSeries } from '../page/search/metrics_query.js';
 import { nameOf } from '../page/search/series.js';
 
 test('the builder reads back every query that it writes, and no other', () => {
@@ -38,4 +40,36 @@ test('a comparison claims no difference that an unlisted value could explain', (
 test('a list of spans has those that meet all filters', () => {
   assert.equal(asOneSpan('{ .a } && { .b || .c }'), '{ .a && (.b || .c) }');
   assert.equal(asOneSpan('{ .a } >> { .b }'), '{ .a } >> { .b }');
+});
+
+test('a click on any point chooses that point, however close the lines are', () => {
+  const lines = [0, 1, 2, 3].map((at) => ({ name: `${at}`, points: Array.from({ length: 120 }, (_, step) => (step % 7 === at ? undefined : (step * 37 + at * 3) % 100)) }));
+  const heights = heightScale(0, 100);
+  for (const line of lines) {
+    for (const [index, value] of line.points.entries()) {
+      const found = value !== undefined && nearestPoint(lines, heights, [(index + 0.5) / 120, heights.partOf(value)], [300, 240]);
+      if (found) assert.deepEqual([found.line.name, found.index], [line.name, index]);
+    }
+  }
+});
+
+test('a share of failures is 0 where spans succeed, and absent where there are none', () => {
+  const series = [
+    { labels: { name: 'a', 'span:failed': false }, value: 3, points: [2, 1, 0] },
+    { labels: { name: 'a', 'span:failed': true }, value: 1, points: [undefined, 1, 0] },
+    { labels: { name: 'b', 'span:failed': false }, value: 5, points: [5, 0, 0] },
+  ];
+  assert.deepEqual(failureShares({ series, ends: [1, 2, 3] }, ['name']).series, [
+    { labels: { name: 'a' }, value: 0.25, points: [0, 0.5, undefined] },
+    { labels: { name: 'b' }, value: 0, points: [0, undefined, undefined] },
+  ]);
+});
+
+test('the link of a value rules out the lists that have it too', () => {
+  const labels = ['stop', '["stop","length"]', 'other'];
+  assert.deepEqual([labelAmong('.a', 'stop', labels), labelAmong('.a', 'other', labels)], ['(.a = "stop" && !(.a = "length"))', '.a = "other"']);
+});
+
+test('distinct values lead to the spans that have the field', () => {
+  assert.equal(spansOfSeries(operandsOf('{ } | count_distinct_over_time(span.user.id)')[0], {}), '{ span.user.id != nil }');
 });

@@ -1,9 +1,9 @@
-/** Tests of how error groups are named and filtered. */
+/** Tests of how error groups are named. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import { hasWords, messageOf, operationOf } from '../page/core/errors.js';
+import { messageOf, operationOf } from '../page/core/errors.js';
 
 /** @param {string[]} operations */
 const groupAt = (operations, more = {}) => ({
@@ -23,9 +23,4 @@ test('a group is named by its span, or else by its endpoints', () => {
 test('a message that reads {other} is not taken for the excess', () => {
   const groups = [{ error: '' }, { error: '{other}' }, { error: '{other}', isOther: true }];
   assert.deepEqual(groups.map(messageOf), ['failed', '{other}', 'Other errors']);
-});
-
-test('the text filter wants all its words, in any field and case', () => {
-  const found = ['', ' COUPON  orders ', 'post 1.4', 'coupon cart', '.*'].map((text) => hasWords(groupAt(['POST /orders']), text));
-  assert.deepEqual(found, [true, true, true, false, false]);
 });

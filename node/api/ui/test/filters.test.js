@@ -8,7 +8,8 @@ import { inEnvironment } from '../page/core/environment.js';
 import { operationIs } from '../page/core/requests.js';
 import { aroundNextCondition, attribute, equals, idIn, onlyFilter, queryOf, seeksWords, withFilter, withoutHints } from '../page/core/traceql.js';
 import { cellOf, resultKey, splitColumns, withColumns } from '../page/search/columns.js';
-import { chipsOf, inSameTrace, namesSpans } from '../page/search/filters.js';
+import { chipsOf, hasOnlyOutcomes, inSameSpan, inSameTrace, inTracesWith, modelOf, namesSpans, withRange, withTyped } from '../page/search/filters.js';
+import { resembling, withUnit } from '../page/search/hints.js';
 import { isMetrics } from '../page/search/metrics_query.js';
 import { random } from './random.js';
 
@@ -22,7 +23,7 @@ test('the query box reads shorthand as the command line does', () => {
 test('a customer and an error may be in different spans, and each chip removes its own condition', () => {
   assert.deepEqual(['{ .customer = "}" }', '{ name = "a" }'].map(namesSpans), [false, true]);
   const without = (query) => chipsOf(query).flat().map((chip) => chip.without);
-  assert.deepEqual(without(inSameTrace('{ .customer = "}" }', '.b')), ['{ .b }', '{ .customer = "}" }']);
+  assert.deepEqual(without(inSameTrace('{ .customer = "}" }', '.b')), ['{ .customer = "}" }', '{ .b }']);
   assert.deepEqual(without('{ .a && .b } >> { .c }'), ['{ .b } >> { .c }', '{ .a } >> { .c }', '{ .a && .b } >> { }']);
 });
 
@@ -49,4 +50,34 @@ test('conditions with any keys and values survive every edit', () => {
     assert.deepEqual(splitColumns(withColumns(query, [field, other])), { query, columns: [field, other] });
     assert.deepEqual([queryOf(query), withoutHints(query), isMetrics(query), resultKey(field)], [query, query, false, key]);
   }
+});
+
+test('after any edits each condition has one chip, which removes only that condition', () => {
+  const { below, pick } = random();
+  const shown = (query) => chipsOf(query).flat().map(({ condition }) => condition).sort();
+  for (let turn = 0; turn < 500; turn += 1) {
+    const added = Array.from({ length: 1 + below(5) }, (_, at) => `.key${at} = ${pick(['1', '"} | {"', '"a && b"'])}`);
+    const query = added.reduce((before, condition) => pick([inSameSpan, inSameTrace, inTracesWith])(before, condition), '{ }');
+    assert.deepEqual(shown(query), added, query);
+    for (const { condition, without } of chipsOf(query).flat()) assert.deepEqual(shown(without), added.filter((one) => one !== condition), query);
+  }
+});
+
+test('a typed value chooses traces, and a typed pair narrows the counted spans', () => {
+  const query = withTyped('{ resource.service.name = "payment" }', 'visa kind=server');
+  assert.deepEqual(modelOf(query), { own: ['resource.service.name = "payment"', 'kind = server'], others: [onlyFilter(queryOf('visa'))] });
+  assert.deepEqual(modelOf(aroundNextCondition(query).join('.a')).own, [...modelOf(query).own, '.a']);
+  assert.deepEqual(['{ .a } && { .b }', '{ .a } && { .b } | { .c }', '{ .a } >> { .b } | { .b }'].map(modelOf), [undefined, undefined, undefined]);
+  assert.deepEqual(['{ span:failed = true && duration > 1s }', '{ name = "a" && span:failed = true }'].map(hasOnlyOutcomes), [true, false]);
+});
+
+test('a dragged range replaces the bounds that it has', () => {
+  const query = '{ .a && duration >= 1ms && duration <= 9s }';
+  assert.equal(withRange(query, 'duration', 0, Infinity), query);
+  assert.equal(withRange(query, 'duration', 2, Infinity), '{ .a && duration <= 9s && duration >= 2s }');
+});
+
+test('hints add a missing unit, and name similar keys', () => {
+  assert.equal(withUnit('{ duration > 1 && .a > 1 && trace:duration < 2.5 && duration > 0 && duration > 2 * .b }', 's'), '{ duration > 1s && .a > 1 && trace:duration < 2.5s && duration > 0 && duration > 2 * .b }');
+  assert.deepEqual(resembling('.route', ['span.router.name', 'span.http.route', 'name']), ['span.http.route', 'span.router.name']);
 });

@@ -10,21 +10,17 @@ import assert from 'node:assert/strict';
 
 import { attributeNames, attributeValues } from '../page/components/query_input.js';
 import { fetchJson, fetchTrace } from '../page/core/api_client.js';
-import { loadCounts } from '../page/core/counts.js';
+import { loadCounts, spansOf as countedSpans } from '../page/core/counts.js';
 import { inEnvironment } from '../page/core/environment.js';
 import { loadGroups } from '../page/core/errors.js';
 import { queryMetrics, SERVICE, total } from '../page/core/metrics.js';
-import { inService, operationIs, requestsOf } from '../page/core/requests.js';
 import { asSubstring, attribute, isQueryable, labelIs, queryOf, rootIs, withFilter } from '../page/core/traceql.js';
 import { Scope } from '../page/core/scope.js';
 import { windowOf } from '../page/core/url_state.js';
 import { callOf } from '../page/map/calls.js';
-import { peerFilter } from '../page/peer/peer.js';
 import { cellOf, withColumns } from '../page/search/columns.js';
 import { chipsOf } from '../page/search/filters.js';
 import { foundOf, spansOf } from '../page/search/results.js';
-import { podIs, releaseIs } from '../page/service/pods.js';
-import { releaseOf } from '../page/service/rollouts.js';
 import { condition } from '../page/trace/attribute_value.js';
 import { toTrace } from '../page/trace/spans.js';
 import { attributeFilter, spanNameFilter } from '../page/usage/usage.js';
@@ -169,21 +165,23 @@ async function checkTrace(id) {
 async function checkCounts() {
   const covers = (what, q, count) =>
     check(what, q, async () => total((await queryMetrics(`${q} | count_over_time()`, window.params)).series) >= count);
-  const requests = (row, narrower = '') => withFilter(requestsOf(`{ ${inService(row)} }`, row), narrower);
   const scope = new Scope({}).during(window);
   const { rows, environments } = await loadCounts('service', scope);
   assert.ok(rows.length > 0 && environments.length > 0);
-  for (const row of rows) await covers('service', requests(row), row.count);
+  for (const row of rows) await covers('service', countedSpans(row), row.count);
   for (const name of environments) await covers('environment', inEnvironment('{ }', name), 1);
-  for (const row of (await loadCounts('operation', scope)).rows) await covers('endpoint', requests(row, operationIs(row.operation)), row.count);
+  for (const row of (await loadCounts('operation', scope)).rows) await covers('endpoint', countedSpans(row), row.count);
   for (const row of (await loadCounts('pod', scope)).rows) {
-    if (row.pod) await covers('pod', requests(row, podIs(row)), row.count);
-    if (releaseOf(row)) await covers('release', requests(row, releaseIs(row)), row.count);
+    if (row.pod) await covers('pod', `{ ${row.podFilter} }`, row.count);
+    if (row.release) await covers('release', `{ ${row.releaseFilter} }`, row.count);
   }
   for (const row of (await loadCounts('call', scope)).rows) {
     await covers('call', callOf(row, '{ }').q, row.count);
-    await covers('peer', peerFilter([row]), row.count);
+    const type = { database: 'database', host: 'host', produces: 'queue' }[row.type];
+    const { all } = type ? await loadCounts('call', scope.narrowed({ peer: row.peer, type, system: row.system })) : {};
+    if (all) await covers('peer', countedSpans(all), all.count);
   }
+  for (const caller of (await loadCounts('call', scope)).callers) await covers('caller', countedSpans(caller), caller.count);
   const { groups } = await loadGroups(scope.narrowed({ origin: 'service' }), { limit: 1000 });
   assert.ok(groups.length > 0);
   for (const group of groups) await covers('error group', `{ ${group.filter} }`, group.count);

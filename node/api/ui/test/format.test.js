@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import { colourAt, placeOf } from '../page/components/colour.js';
-import { pathOf } from '../page/components/line_chart.js';
+import { colourAt, lineColours, placeOf } from '../page/components/colour.js';
+import { heightScale, pathOf } from '../page/components/line_chart.js';
 import { clock, count, duration, idOf, moment, msOf, percent, short, store, zoneName } from '../page/core/format.js';
 
 test('durations have three significant digits', () => {
@@ -55,5 +55,12 @@ test('a service whose colour is taken gets the next free one', () => {
 });
 
 test('a curve keeps its gaps, and an isolated point is a dot', () => {
-  assert.equal(pathOf([1, 2, undefined, 2], { min: 0, max: 2 }), 'M125 50L375 3M875 3h0');
+  assert.equal(pathOf([1, 2, undefined, 2], heightScale(0, 2)), 'M125 50L375 3M875 3h0');
+});
+
+test('the lines of up to three services have hues that are far apart', () => {
+  for (let turn = 0; turn < 200; turn += 1) {
+    const hues = lineColours(['a', 'b', 'c'].map((name) => name + turn)).map((colour) => Number(/0\.14 (\d+)/.exec(colour)[1]));
+    assert.ok(hues.every((hue, at) => Math.abs(hue - hues[(at + 1) % 3]) >= 60), `${hues}`);
+  }
 });

@@ -46,6 +46,7 @@ test('the pages of all services ask the same about a past gap, and show the caus
   globalThis.location = { search: '' };
   t.mock.method(globalThis, 'fetch', async (url) => {
     if (url.includes('/api/incidents')) return Response.json({ incidents: [], detection: { covered: [{ start: 1500, end: null }] } });
+    if (url.includes('/api/counts')) return Response.json({ rows: [] });
     asked.add(url);
     return Response.json({ causes, pending: [] });
   });

@@ -14,13 +14,13 @@ import { formatOf } from '../page/search/series.js';
 /** @param {Record<string, string | number>} labels @param {number} value */
 const series = (labels, value) => ({ labels, value, points: [] });
 
-test('a point without a value is a gap', () => {
+test('a sample without a value is 0, which JSON leaves out', () => {
   const answer = {
     series: [
       { labels: [{ key: 'p', value: { doubleValue: 0.5 } }], samples: [{ timestampMs: '1000' }, { timestampMs: '2000', value: 3 }] },
     ],
   };
-  assert.deepEqual(measured(answer), { series: [{ labels: { p: 0.5 }, value: undefined, points: [undefined, 3] }], ends: [1000, 2000] });
+  assert.deepEqual(measured(answer), { series: [{ labels: { p: 0.5 }, value: undefined, points: [0, 3] }], ends: [1000, 2000] });
   assert.deepEqual(measured({}), { series: [], ends: [] });
 });
 
@@ -76,4 +76,10 @@ test('the attribute that separates affected spans is proposed first, and rare va
     ...of('span.plan', { selection: [380, 4], baseline: [100, 900] }),
   ]);
   assert.deepEqual(proposed, ['span.plan', 'resource.cloud.region']);
+});
+
+test('steps without a sample keep their place in time', () => {
+  const samples = [{ timestampMs: 30, value: 1 }, { timestampMs: 57 }];
+  const { series, ends } = measured({ series: [{ samples }] }, { stepMs: 10, range: [10, 70] });
+  assert.deepEqual([ends, series[0].points], [[20, 30, 40, 50, 60, 70], [undefined, 1, undefined, undefined, 0, undefined]]);
 });

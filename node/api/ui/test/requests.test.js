@@ -12,13 +12,13 @@ import { collapsed } from '../page/map/namespaces.js';
 import { scannedPart, withWaits } from '../page/map/waits.js';
 import { aligned } from '../page/overview/last_week.js';
 import { peersAt } from '../page/peer/peer.js';
-import { releaseOf, rolloutOf, rollouts, rolloutsIn } from '../page/service/rollouts.js';
+import { rolloutOf, rollouts, rolloutsIn } from '../page/service/rollouts.js';
 import { frameStarts } from '../page/endpoint/call_tree.js';
 import { partsOf, serviceAt, vertexOf } from '../page/map/vertex.js';
 import { windowAround } from '../page/versions/compared.js';
 
 test('the environment narrows every filter, and its name stays a value', () => {
-  const is = String.raw`(resource.deployment.environment.name = "a\"}" || resource.deployment.environment = "a\"}")`;
+  const is = String.raw`(resource.deployment.environment.name = "a\"}" || (resource.deployment.environment = "a\"}" && !(resource.deployment.environment.name > "")))`;
   assert.equal(inEnvironment('{} >> { .a = "}" || .b } | rate()', 'a"}'), `{ ${is} } >> { (.a = "}" || .b) && ${is} } | rate()`);
   assert.equal(inEnvironment('} { .a', 'a'), '} { .a');
 });
@@ -69,7 +69,6 @@ test('a rollout and a rollback are marked, but no pause and no rare canary', () 
   ]);
   assert.deepEqual(marks([0, 30, 0, 0, 30]), []);
   assert.deepEqual(marks([99, 99, 99, 99, 99], [0, 1, 0, 0, 1]), []);
-  assert.equal(releaseOf({ pod: 'pay-5d8f7c9b6-x2k4q' }), '5d8f7c9b6');
 });
 
 test('the latest rollout is found, or that of a version or a pod-template hash', () => {

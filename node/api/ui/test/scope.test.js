@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import { sortKey } from '../page/components/tables.js';
-import { hasWords } from '../page/core/errors.js';
 import { Scope } from '../page/core/scope.js';
 import { idAsValue, queryOf, typedOf } from '../page/core/traceql.js';
 import { next, written } from '../page/core/url_state.js';
@@ -37,11 +36,6 @@ test('the box shows a value and not its pattern', () => {
   for (const typed of ['ORD-5294', '"4711 0815"', '"a=b"', 'a.b span:failed = true']) assert.equal(typedOf(queryOf(typed)), typed);
   assert.equal(typedOf(idAsValue('4711')), '4711');
   assert.equal(typedOf('{ .* =~ ".*a+\\\\b.*" }'), '{ .* =~ ".*a+\\\\b.*" }');
-});
-
-test('an error group is found by its id, and by a message with values', () => {
-  const group = { id: '00ff', service: 'a', error: "pool '#' exhausted after # ms", spanName: '', endpoints: [] };
-  assert.deepEqual(['00ff', "pool 'main db' exhausted after 30 ms", 'timeout after 30 ms', '30'].map((text) => hasWords(group, text)), [true, true, false, false]);
 });
 
 test('a span that is named by its verb shows its statement or address, without credentials', () => {

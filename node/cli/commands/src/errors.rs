@@ -27,6 +27,9 @@ pub struct ErrorsArgs {
     /// List only the groups with this status
     #[arg(long, conflicts_with = "id", value_delimiter = ',', value_parser = ["new", "regressed", "ongoing", "unknown"])]
     status: Vec<String>,
+    /// List only the groups with these words, or the group of this error message
+    #[arg(long, conflicts_with = "id")]
+    text: Option<String>,
     /// The most groups to list
     #[arg(long, conflicts_with = "id", default_value_t = 100)]
     limit: u32,
@@ -58,6 +61,7 @@ pub async fn command(args: ErrorsArgs, out: &mut dyn Write) -> anyhow::Result<()
         ("service", args.service),
         ("env", args.env),
         ("status", Some(args.status.join(",")).filter(|words| !words.is_empty())),
+        ("text", args.text),
         ("limit", Some(args.limit.to_string())),
         ("since", Some(args.since.to_string())),
         ("start", args.start.map(|start| start.to_string())),

@@ -52,8 +52,15 @@ impl ErrorTables {
             service_condition: &|_| String::new(),
         };
         let history = History::new(&history, Some(self.complete_from_unix_nanos));
-        let mut groups =
-            error_groups::list(&window, &history, &Selection::OriginInTrace, &Status::ALL, usize::MAX).groups;
+        let mut groups = error_groups::list(
+            &window,
+            &history,
+            &Selection::OriginInTrace,
+            &Status::ALL,
+            None,
+            usize::MAX,
+        )
+        .groups;
         groups.retain(|group| beginning(group).is_some());
         Errors {
             environments: error_groups::sole_environments(&table),

@@ -17,8 +17,9 @@ use wire::tempopb::trace::v1::status::StatusCode;
 const EXAMPLE_SPANS_MAX: usize = 25;
 const NAME_CHARS_MAX: usize = 100;
 const MESSAGE_CHARS_MAX: usize = 500;
-/// A longer stack trace loses its middle, because languages differ in which end has the place of the error.
-const STACK_CHARS_MAX: usize = 4_000;
+/// A record is stored and sent in notifications, so its stack trace is short. That of an error group is only shown.
+const RECORDED_STACK_CHARS_MAX: usize = 4_000;
+const SHOWN_STACK_CHARS_MAX: usize = 64_000;
 const NAMESPACE: [&str; 2] = ["k8s.namespace.name", "service.namespace"];
 
 /// The outline of a trace.
@@ -172,7 +173,7 @@ impl Exception {
                 let message = text_of(&event.attributes, "exception.message");
                 let first_line = message.lines().next().unwrap_or_default();
                 let is_named = !first_line.is_empty() && error.contains(&clipped(first_line, NAME_CHARS_MAX));
-                let exception = Self::recorded_in(event, &one);
+                let exception = Self::recorded_in(event, &one, RECORDED_STACK_CHARS_MAX);
                 if is_named || one.is_error() {
                     let rank = (!is_named, one.service != cause.service, event.time_unix_nano);
                     candidates.push((rank, exception));
@@ -187,7 +188,7 @@ impl Exception {
     pub fn of_span(trace: &Trace, span_id: SpanId, error: &str) -> Option<Self> {
         let last_of = |one: &Located<'_>| {
             let event = one.span.events.iter().rfind(|event| is_exception_event(&event.name))?;
-            Some(Self::recorded_in(event, one))
+            Some(Self::recorded_in(event, one, SHOWN_STACK_CHARS_MAX))
         };
         let failed = spans_of(trace).find(|one| one.span.span_id == span_id.0)?;
         let is_named = |exception: &Self| {
@@ -198,14 +199,14 @@ impl Exception {
         last_of(&failed).or_else(|| others.filter_map(|one| last_of(&one)).find(is_named))
     }
 
-    fn recorded_in(event: &Event, one: &Located<'_>) -> Self {
+    fn recorded_in(event: &Event, one: &Located<'_>, stack_chars_max: usize) -> Self {
         let text = |key: &str| text_of(&event.attributes, key);
         Self {
             service: clipped(one.service, NAME_CHARS_MAX),
             namespace: clipped(one.namespace, NAME_CHARS_MAX),
             r#type: clipped(text("exception.type"), NAME_CHARS_MAX),
             message: clipped(text("exception.message"), MESSAGE_CHARS_MAX),
-            stack_trace: without_middle(text("exception.stacktrace")),
+            stack_trace: shortened(text("exception.stacktrace"), stack_chars_max),
         }
     }
 }
@@ -239,13 +240,30 @@ fn clipped(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max).collect()
 }
 
-fn without_middle(stack_trace: &str) -> String {
+/// A stack trace that is too long loses the middle of each list of frames, because languages differ in which end has the place of the
+/// error. The lines that are not indented, such as `Caused by`, stay if they fit.
+fn shortened(stack_trace: &str, chars_max: usize) -> String {
     let length = stack_trace.chars().count();
-    if length <= STACK_CHARS_MAX {
+    if length <= chars_max {
         return stack_trace.to_owned();
     }
-    let end = String::from_iter(stack_trace.chars().skip(length - STACK_CHARS_MAX / 2));
-    format!("{}\n…\n{end}", clipped(stack_trace, STACK_CHARS_MAX / 2))
+    let lines = Vec::from_iter(stack_trace.lines());
+    let is_frame = |line: &str| line.starts_with(char::is_whitespace);
+    let keeping = |frames: usize| {
+        let runs = lines.chunk_by(|line, next| is_frame(line) && is_frame(next));
+        let kept = runs.flat_map(|run| match run.len() > 2 * frames + 1 {
+            true => [&run[..frames], &["\t…"], &run[run.len() - frames..]].concat(),
+            false => run.to_vec(),
+        });
+        Vec::from_iter(kept).join("\n")
+    };
+    let mut attempts = [64, 32, 16, 12, 8, 6, 4, 2, 1].into_iter().map(keeping);
+    attempts
+        .find(|text| text.chars().count() <= chars_max)
+        .unwrap_or_else(|| {
+            let end = String::from_iter(stack_trace.chars().skip(length - chars_max / 2));
+            format!("{}\n…\n{end}", clipped(stack_trace, chars_max / 2))
+        })
 }
 
 #[cfg(test)]
@@ -276,6 +294,18 @@ mod tests {
             }),
             ..Span::default()
         }
+    }
+
+    #[test]
+    fn a_long_stack_trace_keeps_each_cause_and_its_first_frames() {
+        let frames = "\tat org.springframework.web.Filter.doFilter(Filter.java:116)\n".repeat(50);
+        let whole =
+            format!("Outer: no\n{frames}Caused by: Inner: why\n\tat shop.Cart.add(Cart.java:7)\n{frames}{frames}");
+        assert_eq!(shortened(&whole, SHOWN_STACK_CHARS_MAX), whole);
+        let short = shortened(&whole, RECORDED_STACK_CHARS_MAX);
+        assert!(short.contains("Caused by: Inner: why\n\tat shop.Cart.add"), "{short}");
+        assert!(short.chars().count() <= RECORDED_STACK_CHARS_MAX);
+        assert_eq!(shortened("abcdefgh", 4), "ab\n…\ngh");
     }
 
     #[test]

@@ -60,6 +60,25 @@ pub fn resource_condition(keys: &[&str], value: &str) -> String {
     }
 }
 
+/// The spans that counts label with this value, which comes from the first of these resource attributes that has a name. Takes a
+/// regular expression for each key but the last.
+pub fn first_is(keys: &[&str], value: &str) -> String {
+    match value {
+        "" => resource_condition(keys, value),
+        _ => first_meets(keys, &|field| equals(field, value)),
+    }
+}
+
+/// The spans in which the first of these resource attributes that has a name meets a condition.
+pub fn first_meets(keys: &[&str], condition: &dyn Fn(&str) -> String) -> String {
+    let Some((first, later)) = keys.split_first() else {
+        return "false".to_owned();
+    };
+    let field = format!("resource.{first}");
+    let otherwise = (!later.is_empty()).then(|| format!("{} && {}", first_meets(later, condition), is_unnamed(&field)));
+    any_of([condition(&field)].into_iter().chain(otherwise))
+}
+
 /// The spans of a service. `None` for an empty name, which may stand for any.
 pub fn service_is(name: &str) -> Option<String> {
     (!name.is_empty()).then(|| text_is(SERVICE, name))
@@ -82,7 +101,8 @@ pub fn operation_is(name: &str) -> Option<String> {
         Some(prefix) => starts_with(field, prefix),
         None => equals(field, name),
     });
-    let by_name = (name.len() > TEXT_BYTES_MAX).then(|| equals("name", name));
+    // A span with a longer name has no operation, and facts then have the beginning of that name.
+    let by_name = (name.len() > TEXT_BYTES_MAX || may_be_cut(name)).then(|| text_is("name", name));
     Some(any_of(by_operation.chain(by_name)))
 }
 
@@ -118,7 +138,7 @@ fn pattern_prefix(name: &str) -> Option<&str> {
 }
 
 /// A cut falls between characters, so it may leave a few bytes less than the limit.
-fn may_be_cut(text: &str) -> bool {
+pub fn may_be_cut(text: &str) -> bool {
     text.len() <= TEXT_BYTES_MAX && text.len() + CHAR_BYTES_MAX > TEXT_BYTES_MAX
 }
 

@@ -30,6 +30,7 @@ use query::value::Static;
 use query::{Result, SearchPlan};
 use twox_hash::XxHash3_64;
 
+use crate::conditions::may_be_cut;
 use crate::facts::{Operation, Request, Requests, text};
 use crate::is_within;
 use crate::pods::Pod;
@@ -91,6 +92,8 @@ struct Extraction<'a> {
     parents: Vec<Option<u32>>,
     /// By request: the number of the trace's requests that it stands for.
     repeats: Vec<u32>,
+    /// The names of [`Self::rows`], once a span without an operation has needed them.
+    names: Option<Groups>,
     found: Extracted,
 }
 
@@ -132,6 +135,7 @@ pub(crate) fn extract(
         extents: Vec::new(),
         parents: Vec::new(),
         repeats: Vec::new(),
+        names: None,
         found: Extracted {
             levels: collector.levels(),
             ..Extracted::default()
@@ -262,8 +266,11 @@ impl Extraction<'_> {
                 let Some(stratum) = [NEW, OLD].into_iter().find(|side| is_on(usize::from(*side))) else {
                     continue;
                 };
+                let operation_text = verdict.operation.text;
+                let has_failed = verdict.has_own_failure();
+                let long_name = self.long_name_at(node.row)?;
                 let key = (
-                    verdict.operation.text,
+                    (operation_text, long_name.clone()),
                     parent.map(|parent| self.resources[parent.row as usize]),
                 );
                 let operation = operations.entry(key).or_insert_with(|| {
@@ -272,7 +279,7 @@ impl Extraction<'_> {
                         .unwrap_or_default();
                     let operation = Operation {
                         service: String::new(),
-                        name: self.operation_at(node.row),
+                        name: long_name.unwrap_or_else(|| self.operation_at(node.row)),
                         caller,
                         environment: String::new(),
                     };
@@ -281,7 +288,7 @@ impl Extraction<'_> {
                 candidates.push(Candidate {
                     operation: *operation,
                     stratum,
-                    has_failed: verdict.has_own_failure(),
+                    has_failed,
                     start: self.starts[row],
                     position: at,
                 });
@@ -311,6 +318,18 @@ impl Extraction<'_> {
 
     fn operation_at(&self, row: u32) -> String {
         text(&Static::str(self.classified.operation(row)))
+    }
+
+    /// The beginning of a span's name, if the span has no operation because that name is too long.
+    fn long_name_at(&mut self, row: u32) -> Result<Option<String>> {
+        if !self.classified.operation(row).is_empty() {
+            return Ok(None);
+        }
+        if self.names.is_none() {
+            self.names = Some(self.reader.group(&[ColumnRef::Name], &self.rows)?);
+        }
+        let name = self.names.as_ref().map(|names| name_at(names, row));
+        Ok(name.filter(|name| may_be_cut(name)))
     }
 
     fn find_traces(&mut self, search: &SearchPlan, selected: TimeRange, roots: &[Operation]) -> Result<()> {

@@ -63,8 +63,7 @@ impl Pod {
     /// From the values of [`Pod::keys`].
     pub fn of(values: &[Static]) -> Self {
         let (deployment, replica_set, name) = (text(&values[3]), text(&values[4]), first_text(&values[5..8]));
-        let of_name = name.rsplit_once('-').filter(|(_, suffix)| suffix.len() == 5);
-        let named = split_hash(&replica_set).or_else(|| split_hash(of_name?.0));
+        let named = split_hash(&replica_set).or_else(|| split_pod_name(&name));
         let (workload, template) = named.unwrap_or((&deployment, ""));
         Self {
             service: text(&values[0]),
@@ -110,6 +109,12 @@ impl Pod {
     pub fn runs(&self, release: &str) -> bool {
         self.template == release || self.version == release || self.image_tag == release
     }
+}
+
+/// The workload and the pod-template hash in the name of a Deployment's pod.
+pub fn split_pod_name(name: &str) -> Option<(&str, &str)> {
+    let (replica_set, _) = name.rsplit_once('-').filter(|(_, suffix)| suffix.len() == 5)?;
+    split_hash(replica_set)
 }
 
 /// Splits a ReplicaSet's name into workload and hash. Kubernetes encodes the decimal digits of a 32-bit hash as

@@ -124,7 +124,7 @@ pub struct StatusCounts {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Listing {
-    /// The number of groups with a wanted status, before the limit.
+    /// The number of groups with a wanted status and text, before the limit.
     pub group_count: usize,
     pub status_counts: StatusCounts,
     /// Sorted by failed requests, then by count, descending.

@@ -11,6 +11,7 @@ use model::weight::ONE;
 
 use crate::name::Name;
 use crate::status::Judgement;
+use crate::text_filter::TextFilter;
 use crate::{Endpoint, Example, Group, History, Listing, Selection, Status, StatusCounts, seconds};
 
 /// The stable id of a group.
@@ -77,6 +78,7 @@ struct Found<'a> {
     /// The weight of the occurrences that have failed a request.
     failing: u64,
     judgement: Option<Judgement>,
+    introduced_by: Option<String>,
 }
 
 impl<'a> Found<'a> {
@@ -84,8 +86,10 @@ impl<'a> Found<'a> {
         let mut total = Tally::default();
         series.iter().for_each(|series| total.add(&series.total()));
         let fails = |one: &&Series<'_>| one.key.kind != 0 || one.key.subject.as_ref().is_some_and(|of| of.is_request);
+        let introduced_by = history.introduced_by(&name, &series);
         Self {
-            judgement: history.judge(&name, &total, window.unix_nanos.clone()),
+            judgement: history.judge(&name, &total, window.unix_nanos.clone(), introduced_by.is_some()),
+            introduced_by,
             failing: series
                 .iter()
                 .filter(fails)
@@ -100,14 +104,24 @@ impl<'a> Found<'a> {
     fn status(&self) -> Status {
         self.judgement.map_or(Status::Unknown, |judgement| judgement.status)
     }
+
+    fn matches(&self, filter: &TextFilter, history: &History<'a>) -> bool {
+        let mut all = self.total.details.as_deref().cloned().unwrap_or_default();
+        history.details(&self.name).iter().for_each(|day| all.add(day));
+        let subjects = self.series.iter().filter_map(|series| series.key.subject.as_ref());
+        let endpoints = subjects.map(|subject| &*subject.operation);
+        let first_release = all.seen.as_ref().map(|seen| &*seen.first_release);
+        filter.matches(&self.name, endpoints.chain(first_release))
+    }
 }
 
-/// The groups of the wanted statuses, `limit` at most.
+/// The groups that have one of the wanted statuses and match `text`, `limit` at most.
 pub fn list<'a>(
     window: &Window<'a>,
     history: &History<'a>,
     selection: &Selection,
     statuses: &[Status],
+    text: Option<&str>,
     limit: usize,
 ) -> Listing {
     let mut by_name = BTreeMap::<_, Vec<_>>::new();
@@ -118,6 +132,9 @@ pub fn list<'a>(
     let mut groups =
         Vec::from_iter(groups.filter_map(|(name, series)| Some(Found::new(name?, series, window, history))));
     groups.retain(|group| group.total.spans > 0);
+    if let Some(filter) = text.map(TextFilter::new) {
+        groups.retain(|group| group.matches(&filter, history));
+    }
     let count = |status| groups.iter().filter(|group| group.status() == status).count();
     let status_counts = StatusCounts {
         new: count(Status::New),
@@ -216,11 +233,6 @@ fn written<'a>(
         .into_iter()
         .chain(name.conditions(history.has_hosts(name)));
     let seen = all.seen.as_ref();
-    let releases = of_steps
-        .iter()
-        .chain(&of_days)
-        .filter_map(|cell| Some(&*cell.seen.as_ref()?.first_release));
-    let introduced_by = history.introduced_by(name, releases);
     Group {
         id: name.id().to_string(),
         service: name.service.to_owned(),
@@ -240,7 +252,7 @@ fn written<'a>(
             .judgement
             .and_then(|judgement| judgement.history_start)
             .map(seconds),
-        introduced_by,
+        introduced_by: found.introduced_by.clone(),
         first_release: seen.map(|seen| seen.first_release.to_string()).unwrap_or_default(),
         regressed_at: found
             .judgement

@@ -227,29 +227,40 @@ impl<'a> History<'a> {
             // The members of the group of unlisted errors change, so it is never new.
             complete_from: self.complete_from_unix_nanos.filter(|_| !name.is_other),
             may_be_renamed: false,
+            is_introduced: false,
         }
     }
 
-    /// The release that has brought the error. `seen_in` are those of some occurrences.
-    pub(crate) fn introduced_by<'r>(
-        &self,
-        name: &Name<'a>,
-        mut seen_in: impl Iterator<Item = &'r str>,
-    ) -> Option<String> {
+    /// The release that has brought the error. `in_window` has some occurrences by step, which tell more releases than days do.
+    pub(crate) fn introduced_by(&self, name: &Name<'a>, in_window: &[Series<'_>]) -> Option<String> {
         let days = self.days(name);
         let first_release = &days.0.values().next()?.details.as_ref()?.seen.as_ref()?.first_release;
         let releases = &self.service(name).releases;
         let named = |name: &str| releases.iter().find(|release| release.name == name);
         let release = named(first_release).filter(|release| !release.name.is_empty())?;
-        let has_earlier = seen_in.any(|name| named(name).is_some_and(|other| other.start() < release.start()));
+        let is_of_earlier_release = |tally: &Tally| {
+            let seen = tally.details.as_ref().and_then(|details| details.seen.as_ref());
+            let other = seen.and_then(|seen| named(&seen.first_release));
+            other.is_some_and(|other| other.start() < release.start())
+        };
+        let has_earlier = || {
+            let mut steps = in_window.iter().flat_map(|series| series.points());
+            days.0.values().any(is_of_earlier_release) || steps.any(|(_, tally)| is_of_earlier_release(&tally))
+        };
         let whole = [days.whole()?];
         let known_since = self.evidence(name, &whole).known_since(whole[0].first)?;
-        let is_brought = !has_earlier && has_brought(release, releases, whole[0], known_since);
+        let is_brought = has_brought(release, releases, whole[0], known_since) && !has_earlier();
         (is_brought && !self.may_be_renamed(name, whole[0].first)).then(|| release.name.to_owned())
     }
 
     /// `in_window` has the group's occurrences in the window, which a scan may know and the history lack.
-    pub(crate) fn judge(&self, name: &Name<'a>, in_window: &Tally, window: Range<u64>) -> Option<Judgement> {
+    pub(crate) fn judge(
+        &self,
+        name: &Name<'a>,
+        in_window: &Tally,
+        window: Range<u64>,
+        is_introduced: bool,
+    ) -> Option<Judgement> {
         let mut occurrences = self.days(name).list();
         let of_window = Days(BTreeMap::from([(0, in_window.clone())])).list();
         let is_earlier = |day: &Day| occurrences.first().is_none_or(|first| day.first < first.first);
@@ -259,6 +270,7 @@ impl<'a> History<'a> {
         }
         let first = occurrences.first()?.first;
         let mut evidence = self.evidence(name, &occurrences);
+        evidence.is_introduced = is_introduced;
         // The search for a former id may compare many texts, and only a group that would be new needs it.
         evidence.may_be_renamed =
             evidence.judge(window.clone()).status == Status::New && self.may_be_renamed(name, first);
@@ -302,7 +314,7 @@ mod tests {
         let table = Table::from_iter(activity.chain(errors.iter().map(|(text, day)| cell(Some(text), *day))));
         let (last, ..) = cell(errors.last().map(|(text, _)| *text), 9);
         let history = History::new(&table, Some(3 * DAY - 1));
-        let judged = history.judge(&Name::of(&last).unwrap(), &Tally::default(), 9 * DAY..10 * DAY);
+        let judged = history.judge(&Name::of(&last).unwrap(), &Tally::default(), 9 * DAY..10 * DAY, false);
         judged.unwrap().status
     }
 

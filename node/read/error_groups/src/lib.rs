@@ -19,6 +19,7 @@ mod release;
 mod renaming;
 mod selection;
 mod status;
+mod text_filter;
 
 pub use answer::{Endpoint, Example, Exception, Group, Listing, Single, Status, StatusCounts};
 pub use fingerprint::GroupingVersion;

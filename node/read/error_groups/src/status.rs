@@ -38,6 +38,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) complete_from: Option<u64>,
     /// Whether the error may have occurred earlier, as another group.
     pub(crate) may_be_renamed: bool,
+    /// Whether a release has introduced the error. That proof needs no day of history.
+    pub(crate) is_introduced: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,9 +56,8 @@ impl Evidence<'_> {
         let earlier = &self.occurrences[..self.occurrences.partition_point(|day| day.first < window.end)];
         let recent_from = window.start.min(window.end.saturating_sub(RECENT));
         let history_start = self.known_since(first);
-        let is_new = (recent_from..window.end).contains(&first)
-            && !self.may_be_renamed
-            && history_start.is_some_and(|start| first - start >= HISTORY_MIN);
+        let was_absent = self.is_introduced || history_start.is_some_and(|start| first - start >= HISTORY_MIN);
+        let is_new = (recent_from..window.end).contains(&first) && !self.may_be_renamed && was_absent;
         let regressed_at = (1..earlier.len())
             .rev()
             .take_while(|at| earlier[*at].first >= recent_from)
@@ -146,6 +147,7 @@ mod tests {
             unlisted: &unlisted,
             complete_from: Some(complete_from),
             may_be_renamed: false,
+            is_introduced: false,
         };
         evidence.judge(now.saturating_sub(window_hours * HOUR)..now).status
     }

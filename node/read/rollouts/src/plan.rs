@@ -300,7 +300,7 @@ impl Question {
         let like = new.pods[0];
         if self.ago.is_some() || self.new.filter().is_some() || self.old.filter().is_some() {
             let named = self.old.name().or(self.old.filter().map(|filter| filter.text()));
-            heading.old = match self.ago.map(|ago| query::value::duration_text(ago.cast_signed())) {
+            heading.old = match self.ago.map(period_text) {
                 Some(ago) => format!("{} {ago} earlier", named.unwrap_or("itself")),
                 None => named.unwrap_or("its other requests").to_owned(),
             };
@@ -349,6 +349,12 @@ impl Question {
         }
         Ok((listed(&old), old.into_iter().cloned().collect()))
     }
+}
+
+/// A period without its parts that are zero: `24h` instead of `24h0m0s`.
+fn period_text(nanos: u64) -> String {
+    let text = query::value::duration_text(nanos.cast_signed());
+    text.replace("m0s", "m").replace("h0m", "h")
 }
 
 /// Keeps only the preferred pods, if there are any.

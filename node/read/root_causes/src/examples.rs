@@ -12,7 +12,7 @@ use comparison::findings::Effect;
 
 /// The traces of each side that are looked at.
 const CANDIDATES_MAX: usize = 200;
-/// An affected trace with an error is chosen only if its course is this many times as common as any without one.
+/// An affected trace with a further error is chosen only if such traces are this many times as common as the others.
 const ERROR_HANDICAP: usize = 4;
 
 /// What a trace did: its operations, each with its calls and errors.
@@ -39,9 +39,35 @@ impl Course {
         }
         course
     }
+
+    fn distance(&self, other: &Self) -> usize {
+        self.steps.symmetric_difference(&other.steps).count() + self.errors.symmetric_difference(&other.errors).count()
+    }
 }
 
-/// An affected trace with the commonest course, and the earlier trace of its endpoint that is most like it and has the fewest
+/// The course that differs least from those of all traces. The commonest course would be a poor choice: requests that end early, such
+/// as checkouts with a declined card, are all alike, while hardly two complete ones are.
+fn most_typical<T>(mut groups: Vec<(Course, Vec<T>)>) -> Option<(Course, Vec<T>)> {
+    let fewest = groups.iter().map(|(course, _)| course.errors.len()).min()?;
+    let count = |is_plainest: bool| -> usize {
+        let chosen = groups.iter();
+        let chosen = chosen.filter(|(course, _)| (course.errors.len() == fewest) == is_plainest);
+        chosen.map(|(_, traces)| traces.len()).sum()
+    };
+    if count(true) * ERROR_HANDICAP >= count(false) {
+        groups.retain(|(course, _)| course.errors.len() == fewest);
+    }
+    let total_distance = |at: &usize| -> usize {
+        let others = groups.iter();
+        others
+            .map(|(other, traces)| traces.len() * other.distance(&groups[*at].0))
+            .sum()
+    };
+    let at = (0..groups.len()).min_by_key(total_distance)?;
+    Some(groups.swap_remove(at))
+}
+
+/// An affected trace with the most typical course, and the earlier trace of its endpoint that is most like it and has the fewest
 /// errors. `typical` stands in for a side without one.
 pub(crate) fn examples(all: &Requests, effect: &Effect<'_>, typical: Sides<String>) -> Sides<String> {
     let traces: HashMap<TraceId, &[Request]> = all.traces().map(|trace| (trace[0].trace, trace)).collect();
@@ -57,13 +83,7 @@ pub(crate) fn examples(all: &Requests, effect: &Effect<'_>, typical: Sides<Strin
         roots[roots.len() / 2].trace
     };
     let groups = by_course(hits(effect).map(|row| row.trace).collect());
-    let fewest = groups.keys().map(|course| course.errors.len()).min();
-    // Where hardly two traces are alike, the error decides.
-    let commonest = groups.into_iter().max_by_key(|(course, roots)| {
-        let is_plainest = Some(course.errors.len()) == fewest;
-        (roots.len() * if is_plainest { ERROR_HANDICAP } else { 1 }, is_plainest)
-    });
-    let Some((course, roots)) = commonest else {
+    let Some((course, roots)) = most_typical(groups.into_iter().collect()) else {
         return typical;
     };
     let (table, endpoint) = (effect.difference.table, roots[0].operation);

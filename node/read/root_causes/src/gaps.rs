@@ -120,7 +120,7 @@ impl Gap {
 
     /// The same for an operation of a sample, which has no namespace and no kind.
     pub(crate) fn has_sampled(&self, service: &str, operation: &str) -> bool {
-        let is_named = |(_, name): &(u8, String)| conventions::is_named_by(name, operation);
+        let is_named = |(_, name): &(u8, String)| crate::history::is_counted_as(name, operation);
         self.scope.service == service && self.scope.operation.as_ref().is_none_or(is_named)
     }
 }

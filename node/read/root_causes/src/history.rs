@@ -90,7 +90,7 @@ impl Scope {
     }
 
     pub(crate) fn has_sampled(&self, operation: &Operation) -> bool {
-        let is_named = |(_, name): &(u8, String)| conventions::is_named_by(name, &operation.name);
+        let is_named = |(_, name): &(u8, String)| is_counted_as(name, &operation.name);
         operation.service == self.service && self.operation.as_ref().is_none_or(is_named)
     }
 
@@ -114,6 +114,11 @@ impl Scope {
     fn namespace_condition(&self) -> Option<String> {
         (!self.namespace.is_empty()).then(|| resource_condition(&counts::definitions::NAMESPACE, &self.namespace))
     }
+}
+
+/// Whether counts have a sampled operation under this name. They have an empty name for the long ones, which samples cut.
+pub(crate) fn is_counted_as(counted: &str, sampled: &str) -> bool {
+    conventions::is_named_by(counted, sampled) || (counted.is_empty() && comparison::conditions::may_be_cut(sampled))
 }
 
 pub(crate) struct History {

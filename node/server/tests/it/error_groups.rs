@@ -248,7 +248,7 @@ async fn only_the_error_that_began_with_a_release_is_marked_after_half_an_hour_o
     found.sort();
     assert_eq!(
         found,
-        ["Brought: no | unknown | 2", "Old: no | unknown", "Outage: no | unknown"]
+        ["Brought: no | new | 2", "Old: no | unknown", "Outage: no | unknown"]
     );
     node.stop().await;
 }

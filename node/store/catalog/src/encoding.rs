@@ -17,7 +17,7 @@ use prost::Message as _;
 use super::protobuf::{get_each, narrow, parse, put, required};
 use super::{
     BlockExtent, BlockRecord, ByteRange, CatalogView, Cause, Command, DeleteReason, GroupKey, LogRange, ObjectId,
-    ObjectRecord, PendingObject, Settlement, SplitTraces, Tombstones, TraceIndexRecord,
+    ObjectRecord, PendingObject, Settlement, SplitTraces, Spread, Tombstones, TraceIndexRecord,
 };
 
 // A field on each line, as in a .proto file.
@@ -346,6 +346,7 @@ fn get_index(index: schema::Index) -> Result<TraceIndexRecord> {
 fn of_block(block: &BlockRecord) -> schema::Block {
     let BlockExtent {
         times,
+        spread,
         shared_times,
         hashes,
         is_thinned,
@@ -390,12 +391,14 @@ fn of_block(block: &BlockRecord) -> schema::Block {
         arrived_unix_nanos: *arrived_unix_nanos,
         settled,
         seam_holders,
+        spread: (!spread.points().is_empty()).then(|| of_pairs(spread.points())),
     }
 }
 
 fn get_block(block: schema::Block) -> Result<BlockRecord> {
     let extent = BlockExtent {
         times: get_times(&block.times.unwrap_or_default())?,
+        spread: Spread::from_points(get_pairs(&block.spread.unwrap_or_default(), "spread")?),
         shared_times: block.shared_times.as_deref().map(get_times).transpose()?,
         hashes: block.first_hash.zip(block.last_hash),
         is_thinned: block.thinned.is_some_and(|thinned| thinned != 0),
@@ -467,17 +470,25 @@ fn get_tombstones(list: schema::Tombstones) -> Result<Tombstones> {
     })
 }
 
-fn of_times(times: &TimeCoverage) -> Vec<u8> {
-    let ends = times.intervals().iter().flat_map(|(start, end)| [start, end]);
-    ends.flat_map(|time| time.to_le_bytes()).collect()
+fn of_pairs(pairs: &[(u64, u64)]) -> Vec<u8> {
+    let numbers = pairs.iter().flat_map(|(first, second)| [first, second]);
+    numbers.flat_map(|number| number.to_le_bytes()).collect()
 }
 
-fn get_times(bytes: &[u8]) -> Result<TimeCoverage> {
-    let interval = |bytes: &[u8; 16]| {
+fn get_pairs(bytes: &[u8], name: &'static str) -> Result<Vec<(u64, u64)>> {
+    let pair = |bytes: &[u8; 16]| {
         let bits = u128::from_le_bytes(*bytes);
         (bits as u64, (bits >> 64) as u64)
     };
-    Ok(get_packed(bytes, "times")?.iter().map(interval).collect())
+    Ok(get_packed(bytes, name)?.iter().map(pair).collect())
+}
+
+fn of_times(times: &TimeCoverage) -> Vec<u8> {
+    of_pairs(times.intervals())
+}
+
+fn get_times(bytes: &[u8]) -> Result<TimeCoverage> {
+    Ok(get_pairs(bytes, "times")?.into_iter().collect())
 }
 
 fn of_traces(traces: &[TraceId]) -> Vec<u8> {

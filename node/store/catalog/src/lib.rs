@@ -30,6 +30,7 @@ mod command;
 mod encoding;
 pub mod protobuf;
 mod record;
+mod spread;
 mod tombstones;
 mod view;
 
@@ -38,6 +39,7 @@ pub use self::record::{
     AHEAD_NANOS, BlockExtent, BlockRecord, ByteRange, LONG_TRACES_PREFIX, LogRange, ObjectId, ObjectRecord,
     ROLLUP_PREFIX, Settlement, SplitTraces, TraceIndexRecord, WORD_INDEX_PREFIX,
 };
+pub use self::spread::Spread;
 pub use self::tombstones::{Cause, TOMBSTONES_MAX, TOMBSTONES_PER_COMMAND, Tombstones};
 pub use self::view::{CatalogView, PendingObject, TenantBlocks};
 

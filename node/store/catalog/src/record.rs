@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::times::{JOINED_WITHIN_NANOS, SPAN_REACH_NANOS, are_near};
 use model::{BlockId, LogIndex, TenantId, TimeCoverage, TraceId};
 
-use super::GroupKey;
+use super::{GroupKey, Spread};
 
 /// A block whose latest span ends more than this after its spans arrived has impossible timestamps.
 pub const AHEAD_NANOS: u64 = 3_600 * 1_000_000_000;
@@ -103,6 +103,8 @@ pub struct BlockExtent {
     /// The times that the block's spans cover ([`model::SpanTimes`]); if empty, the entire range from the earliest to
     /// the latest span.
     pub times: TimeCoverage,
+    /// The distribution of the block's bytes over `times`.
+    pub spread: Spread,
     /// Times of the blocks that the traces in [`BlockRecord::split_traces`] are shared with. `None`: not known.
     pub shared_times: Option<TimeCoverage>,
     /// The smallest and the largest [`TenantId::placement_hash`] of its traces.
@@ -120,7 +122,9 @@ impl BlockExtent {
     pub fn merged<'a>(records: impl IntoIterator<Item = &'a BlockRecord>) -> Self {
         let (mut times, mut hashes) = (TimeCoverage::default(), Some((u64::MAX, 0)));
         let (mut is_thinned, mut arrived_unix_nanos) = (false, None);
+        let mut inputs = Vec::new();
         for record in records {
+            inputs.push((record.bytes, &record.extent.spread, record.times()));
             arrived_unix_nanos = arrived_unix_nanos.max(Some(record.arrived_unix_nanos()));
             is_thinned |= record.extent.is_thinned;
             times.add_all(&record.times());
@@ -128,6 +132,7 @@ impl BlockExtent {
             hashes = both.map(|(one, other)| (one.0.min(other.0), one.1.max(other.1)));
         }
         Self {
+            spread: Spread::merged(&inputs, &times),
             times,
             hashes,
             shared_times: None,

@@ -200,7 +200,7 @@ impl CatalogView {
                 SplitTraces::Listed(traces) => size_of_val(&**traces),
                 SplitTraces::All => 0,
             };
-            3 * NODE_BYTES + size_of::<BlockRecord>() + times + split
+            3 * NODE_BYTES + size_of::<BlockRecord>() + times + split + size_of_val(record.extent.spread.points())
         });
         let tombstones = self.tombstones.iter().map(|list| size_of_val(&*list.traces));
         let objects = self.objects.size() + self.pending.size() + self.index_tenants.size();

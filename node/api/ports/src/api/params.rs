@@ -218,6 +218,11 @@ impl Params {
             .filter(|value| !value.is_empty())
     }
 
+    /// The parameter `env`. An empty one means any environment, so `(none)` stands for the spans without one.
+    fn environment(&self) -> Option<&str> {
+        self.get("env").map(|name| if name == "(none)" { "" } else { name })
+    }
+
     pub(super) fn number<T: std::str::FromStr>(&self, name: &'static str) -> Result<Option<T>, ApiError> {
         let parse = |text: &str| {
             text.parse()

@@ -2,7 +2,7 @@
 
 import { headerCounts } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
-import { hasEnvironment } from '../core/environment.js';
+import { environmentName, hasEnvironment } from '../core/environment.js';
 import { acceptedReader } from '../core/settings.js';
 import { Scope } from '../core/scope.js';
 import { go, read } from '../core/url_state.js';
@@ -23,7 +23,7 @@ export function environmentPicker(select) {
     select.hidden = !hasEnvironment(read()) || (!env && names.length < 3);
     replace(
       select,
-      names.map((value) => el('option', { value, selected: value === env }, value || 'All environments')),
+      names.map((value) => el('option', { value, selected: value === env }, environmentName(value) || 'All environments')),
     );
   }
 

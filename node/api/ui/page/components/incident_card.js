@@ -52,7 +52,10 @@ function stateOf({ id, state, isRecovering, ending }) {
 /** @param {Incident} incident */
 function timeOf(incident) {
   const { start, impact } = incident;
-  const length = inSeconds(Math.max(1, impact.until - start));
+  const seconds = Math.max(1, impact.until - start);
+  // An estimate, or an end that comes from counts, is known only to the minute.
+  const isRough = impact.isEstimate || impact.until % 60 === 0;
+  const length = isRough ? `about ${inSeconds(60 * Math.max(1, Math.round(seconds / 60)))}` : inSeconds(seconds);
   return lasts(incident) ? `Since ${minute(start)}, for ${length}` : `${minute(start)} to ${minute(impact.until)}, for ${length}`;
 }
 
@@ -106,7 +109,7 @@ export function incidentCard(incident, { isBrief = false, links } = {}) {
   const facts = isBrief ? [] : factsOf(incident).filter(([, value]) => value);
   return el(
     `article.cause.${lasts(incident) ? state : 'ended'}`,
-    el('header', el('span.badge', stateOf(incident)), el('h2', title), !!source && el('span', `in cluster ${source}`), isBrief && !!cause.environment && el('span', `in ${cause.environment}`), el('span.soft', timeOf(incident))),
+    el('header', el('span.badge', stateOf(incident)), el('h2', title), !!cause.namespace && el('span', `in namespace ${cause.namespace}`), !!source && el('span', `in cluster ${source}`), isBrief && !!cause.environment && el('span', `in ${cause.environment}`), el('span.soft', timeOf(incident))),
     impact.requests > 0 && el('p.impact', impactText(impact)),
     facts.length > 0 && el('dl', facts.map(([label, value]) => [el('dt', label), el('dd', value)])),
     el('p.links', linksOf(incident, isBrief), links),

@@ -1,23 +1,30 @@
 /**
  * A plot over time: paths of SVG in a box of 1000 by 100, with axes, a grid, a tooltip and drag selection.
+ *
+ * Invariants: each axis has one `Scale`, which both drawing and pointing use. A drag zooms the time of every plot, and stays on the screen.
  */
 
 import { el, replace, set, svg } from '../core/dom.js';
 import { maxOf } from '../core/lists.js';
 import { thinnedBeforeMs } from '../core/thinning.js';
+import { between, go, read } from '../core/url_state.js';
 import { timeTicks } from './ticks.js';
 
 /** @typedef {[x: number, y: number]} Place Parts of the width and of the height, from the upper left */
 
 /**
  * @typedef {object} PlotEvents
- * @property {(at: Place, from?: Place) => import('../core/dom.js').Child} [say] The tooltip for a point or a dragged range
- * @property {(from: Place, to: Place) => void} drag `from` is left of `to`
+ * @property {(at: Place, selected?: [from: Place, to: Place]) => import('../core/dom.js').Child} [say] The tooltip for a point or a dragged range
+ * @property {(from: Place, to: Place) => void} drag The upper left and the lower right corner
  * @property {(at: Place) => void} [click]
  */
 
+/** @typedef {{ partOf: (value: number) => number, valueAt: (part: number) => number }} Scale Maps values to parts of the width or height, and back */
+
 /** A drag of fewer pixels counts as a click. */
 const DRAG_MIN = 5;
+/** No hand drags exactly level, so a drag selects values only if it is this many pixels high. */
+const TALL_MIN = 24;
 /** The room for one label of the time axis, and the width that a plot is taken to have before it is on the page. */
 const LABEL_PX = 64;
 const NARROW_PX = 320;
@@ -27,11 +34,26 @@ const clamped = (part) => Math.min(1, Math.max(0, part));
 /** @param {number} a @param {number} b */
 export const ordered = (a, b) => (a < b ? [a, b] : [b, a]);
 
+/** @param {[number, number]} values @param {[number, number]} [parts] The places of these two values @returns {Scale} */
+export const linearScale = ([first, last], [from, to] = [0, 1]) => ({
+  partOf: (value) => from + ((value - first) / (last - first)) * (to - from),
+  valueAt: (part) => first + ((part - from) / (to - from)) * (last - first),
+});
+
+/** A vertical scale with `low` at the bottom, where smaller values lie too. @param {number} low @param {number} high @returns {Scale} */
+export function logScale(low, high) {
+  const { partOf, valueAt } = linearScale([Math.log(low), Math.log(high)], [1, 0]);
+  return { partOf: (value) => partOf(Math.log(Math.max(value, low))), valueAt: (part) => Math.exp(valueAt(part)) };
+}
+
+/** Shows the same screen for a dragged time. @param {number} fromMs @param {number} toMs @param {import('../core/url_state.js').Changes} [changes] */
+export const zoomTo = (fromMs, toMs, changes) => go({ ...read(), ...between(fromMs, toMs), ...changes });
+
 /**
  * Follows the pointer over an element.
  * @param {HTMLElement} element
  * @param {PlotEvents} on
- * @param {boolean} [isWhole] The selection is as high as the element
+ * @param {boolean} [isWhole] The selection is always as high as the element. Otherwise only a level one is
  */
 export function trackPointer(element, { say, drag, click }, isWhole = true) {
   const mark = el('div.mark-area', { hidden: true });
@@ -45,6 +67,15 @@ export function trackPointer(element, { say, drag, click }, isWhole = true) {
     const { left, top, width, height } = element.getBoundingClientRect();
     return /** @type {Place} */ ([clamped((clientX - left) / width), clamped((clientY - top) / height)]);
   };
+
+  /** The corners of what a drag selects; nothing for a click. @param {Place} from @param {Place} to @returns {[Place, Place] | undefined} */
+  function selection(from, to) {
+    const isWide = Math.abs(to[0] - from[0]) * element.clientWidth >= DRAG_MIN;
+    const isTall = !isWhole && Math.abs(to[1] - from[1]) * element.clientHeight >= TALL_MIN;
+    const [left, right] = isWide ? ordered(from[0], to[0]) : [0, 1];
+    const [top, bottom] = isTall ? ordered(from[1], to[1]) : [0, 1];
+    return isWide || isTall ? [[left, top], [right, bottom]] : undefined;
+  }
 
   /** @param {Place} from @param {Place} to */
   function show(from, to) {
@@ -72,18 +103,19 @@ export function trackPointer(element, { say, drag, click }, isWhole = true) {
       element.setPointerCapture(event.pointerId);
     },
     onpointermove(event) {
-      if (pressed) show(pressed, at(event));
+      const selected = pressed && selection(pressed, at(event));
+      if (selected) show(...selected);
       else if (say && isWhole) show(at(event), at(event));
-      tell(say?.(at(event), pressed), at(event)[0]);
+      else mark.hidden = true;
+      tell(say?.(at(event), selected), at(event)[0]);
     },
     onpointerup(event) {
       if (!pressed) return;
-      const ends = [pressed, at(event)].sort((a, b) => a[0] - b[0]);
-      const { clientWidth: width, clientHeight: height } = element;
+      const [place, selected] = [pressed, selection(pressed, at(event))];
       pressed = undefined;
       leave();
-      if (Math.hypot((ends[1][0] - ends[0][0]) * width, (ends[1][1] - ends[0][1]) * height) >= DRAG_MIN) drag(ends[0], ends[1]);
-      else click?.(at(event));
+      if (selected) drag(...selected);
+      else click?.(place);
     },
     onpointercancel() {
       pressed = undefined;

@@ -11,6 +11,7 @@ import { count, duration } from './format.js';
  * @property {boolean} fails
  * @property {string} message
  * @property {string} operation
+ * @property {string} caller
  * @property {string} service
  * @property {string} what Name of the span or attribute; empty for the whole request
  * @property {string} detail

@@ -8,11 +8,12 @@ import { stepOf } from './metrics.js';
 /** @typedef {{ start: number, end: number, step: number }} Steps */
 /** @typedef {{ count: number, failed: number }} Share */
 /** @typedef {Share & Record<'p50' | 'p95' | 'p99' | 'p9999', number> & { counts: number[] }} Numbers Percentiles are in seconds. */
-/** @typedef {Numbers & { failures: number[] } & Record<'p50s' | 'p95s' | 'p99s', (number | null)[]>} Curves */
+/** @typedef {Numbers & { failures: number[], filter: string } & Record<'p50s' | 'p95s' | 'p99s', (number | null)[]>} Curves */
 /** @typedef {{ type: string, peer: string, system?: string }} Peer */
 /**
  * @typedef {Numbers & Peer & Record<'service' | 'namespace' | 'operation' | 'pod' | 'release', string> &
- *   { isPresumed?: boolean, peerNamespace?: string, filter: string }} Row Has only the labels of its kind.
+ *   { peerNamespace?: string, filter: string, query?: string, podFilter: string, releaseFilter?: string }} Row
+ *   Has only the labels of its kind. The node writes the filters, because only it knows which spans it has counted.
  */
 /**
  * @typedef {object} Counts
@@ -21,8 +22,9 @@ import { stepOf } from './metrics.js';
  * @property {number} step
  * @property {Row[]} rows The busiest first
  * @property {Curves | null} all By service, of one operation or of one peer: all rows together
- * @property {Curves & { filter: string } | null} roots By service: those that no other request has caused
- * @property {(Share & { service: string, namespace: string })[]} callers By call: the outgoing calls of each service
+ * @property {Curves | null} roots By service: those that no other request has caused
+ * @property {(Share & { service: string, namespace: string, filter: string })[]} callers By call: the outgoing calls of each service
+ * @property {Share & { filter: string }} allCallers By call: those of all services
  * @property {{ service: string, queue: string }[]} linking By call: the consumers that have links
  * @property {string[]} environments
  * @property {boolean} [fewSpans] The range has so few spans that any scan is cheap
@@ -102,6 +104,9 @@ export const ratesOf = ({ start, end, step }, points) =>
     const seconds = Math.min(step, end - start - at * step);
     return seconds < 0.99 * step && at > 0 ? (count + points[at - 1]) / (seconds + step) : count / seconds;
   });
+
+/** The search for the spans of a row, or of a set of curves. @param {{ filter: string }} counted */
+export const spansOf = ({ filter }) => `{ ${filter} }`;
 
 /** @param {Share[]} shares @returns {Share} */
 export const together = (shares) =>

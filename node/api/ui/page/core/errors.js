@@ -1,4 +1,7 @@
-/** Client of `/api/errors`. The node decides where a failure began, which messages are the same, and whether an error is new. Times are Unix seconds. */
+/**
+ * Client of `/api/errors`. The node decides where a failure began, which messages are the same, whether an error is new,
+ * and which groups match a text. Times are Unix seconds.
+ */
 
 /** @import { Steps } from './counts.js' */
 /** @import { Scope } from './scope.js' */
@@ -38,7 +41,7 @@ import { fetchCounted, rowStepsIn, stepFor } from './counts.js';
 /** A row and the page of its group have the same steps, and so the same range. @param {Scope} scope */
 const stepIn = ({ window }) => stepFor(window, rowStepsIn(window));
 
-/** @param {Scope} scope @param {{ status?: string, limit: number }} options @returns {Promise<Groups>} */
+/** @param {Scope} scope @param {{ status?: string, text?: string, limit: number }} options @returns {Promise<Groups>} */
 export const loadGroups = (scope, options) => fetchCounted('/api/errors', scope, options, stepIn(scope));
 
 /** @param {string} id @param {Scope} scope @returns {Promise<Counted & { group: Group }>} */
@@ -52,16 +55,4 @@ export function operationOf({ spanName, host, endpoints }) {
   if (host) return `${spanName} to ${host}`;
   const [first, ...others] = endpoints.map(({ operation }) => operation).filter(Boolean);
   return spanName || (others.length > 0 ? `${first} and others` : first);
-}
-
-/** A word with a digit, or a text in quotes. The message of a group has such values masked. */
-const VALUE = /(?<!\w)(["'\x60]).*?\1|\S*\d\S*/g;
-
-/** Whether a group has all these words, in any case, or a message with other values in their place. Pure. @param {Group} group @param {string} text */
-export function hasWords(group, text) {
-  const texts = [group.id, messageOf(group), group.service, group.namespace, group.spanName, group.host, group.firstRelease, ...group.endpoints.map(({ operation }) => operation)];
-  /** @param {string} within @param {string} wanted */
-  const hasAll = (within, wanted) => wanted.toLowerCase().split(/\s+/).every((word) => within.toLowerCase().includes(word));
-  const fixed = text.replace(VALUE, ' ').trim();
-  return hasAll(texts.join('\n'), text) || (fixed !== '' && group.error.includes('#') && hasAll(group.error, fixed));
 }

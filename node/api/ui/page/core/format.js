@@ -123,13 +123,16 @@ export function moment(unixMs, length = 23) {
 export const clock = (unixMs) => moment(unixMs, 19);
 
 /**
- * An id of the API, which is base64, as hexadecimal digits.
+ * An id or other bytes of the API, which are base64, as hexadecimal digits.
  * @param {string} [base64]
  * @returns {string}
  */
 export function idOf(base64 = '') {
   return Array.from(atob(base64), (char) => char.charCodeAt(0).toString(16).padStart(2, '0')).join('');
 }
+
+/** The value of a label in a series or a facet. @param {unknown} value */
+export const labelText = (value) => (value === 'nil' ? '(none)' : value === '' ? '(empty)' : String(value));
 
 /** The beginning of a trace id. Ids of 64 bits are padded with zeros, which tell none apart. @param {string} id */
 export const shortId = (id) => id.replace(/^0{16}/, '').slice(0, 8);

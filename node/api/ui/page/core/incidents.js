@@ -6,7 +6,7 @@
 
 /** @import { Sides } from './comparison.js' */
 /** @import { Window } from './url_state.js' */
-import { fetchJson, pause } from './api_client.js';
+import { fetchJson, pause, rethrowAbort } from './api_client.js';
 import { allowed } from './time_range.js';
 import { edges, fixedWindow, LEAD_SECONDS, read } from './url_state.js';
 
@@ -163,6 +163,21 @@ async function analyse(window, q) {
   return found.causes.length > 0 ? found : changes;
 }
 
+/** A cause lies in the namespace that has this share of its affected requests. */
+const NAMESPACE_SHARE = 0.9;
+
+/**
+ * An analysis knows services only by their names. Where several namespaces have the name, the counts of the affected requests tell which.
+ * @param {Incident} incident @returns {Promise<string>} Empty if the name needs none, or no namespace stands out
+ */
+async function namespaceOf({ cause: { service, filter }, start, impact }) {
+  const { params } = allowed(fixedWindow(start, Math.max(impact.until, start + 1)));
+  /** @param {string} [q] @returns {Promise<{ namespace: string, count: number }[]>} The busiest first */
+  const rowsOf = async (q) => (await fetchJson('/api/counts', { by: 'service', service, q, prefer: 'summaries', ...params })).rows;
+  const rows = (await rowsOf()).length > 1 ? await rowsOf(`{ ${filter} }`) : [];
+  return rows[0]?.count >= NAMESPACE_SHARE * rows.reduce((sum, { count }) => sum + count, 0) ? rows[0].namespace : '';
+}
+
 /** The onset of a lasting silence. @param {Changes} changes */
 const silenceIn = ({ causes }) => causes.find(({ kind, isUnattributed, until }) => kind === 'calls' && isUnattributed && !until)?.since;
 
@@ -172,6 +187,8 @@ export class IncidentSource {
   #past;
   /** The onset of the silence in the last analysis of the present. @type {number | undefined} */
   #silence;
+  /** By the service and onset of an analysed cause. @type {Map<string, string>} */
+  #namespaces = new Map();
 
   /** @param {string} [filter] Narrows an analysis @param {{ service?: string, namespace?: string }} [only] Narrows the records */
   constructor(filter, only) {
@@ -198,7 +215,16 @@ export class IncidentSource {
       ...(isCovered ? [] : analysis.pending).map((cause) => incidentOf(cause, gap.end, 'pending')),
     ];
     const shown = found.filter(({ cause, impact }) => impact.until >= start && isUnrecorded(cause, records, covered));
+    await Promise.all(shown.map((incident) => this.#locate(incident)));
     return { incidents: byUrgency([...records, ...shown]), detection, analysis, isCovered, end };
+  }
+
+  /** @param {Incident} incident */
+  async #locate(incident) {
+    const { cause } = incident;
+    const key = `${cause.since} ${cause.service}`;
+    cause.namespace ||= this.#namespaces.get(key) ?? (await namespaceOf(incident).catch(rethrowAbort)) ?? '';
+    this.#namespaces.set(key, cause.namespace);
   }
 
   /**

@@ -39,6 +39,21 @@ export async function queryMetrics(q, when, step, exemplars = 0, onPreview) {
   };
 }
 
+/** @typedef {{ stepMs: number, range: [fromMs: number, toMs: number] }} Steps */
+
+/**
+ * The ends of all steps of a range. A percentile has no sample in a step without spans, and charts draw their points at equal distances.
+ * @param {number[]} sampled Ascending, and not empty @param {Steps} steps
+ */
+function allEnds(sampled, { stepMs, range: [fromMs, toMs] }) {
+  const [first, last] = [sampled[0], sampled[sampled.length - 1]];
+  // The node ends the last sample of a percentile at the present, within its step.
+  const aligned = sampled.length > 1 ? first : Math.ceil(first / stepMs) * stepMs;
+  const start = aligned - stepMs * Math.max(0, Math.floor((aligned - fromMs) / stepMs) - 1);
+  const steps = Math.max(Math.ceil((last - start) / stepMs), Math.floor((toMs - start) / stepMs));
+  return Array.from({ length: steps + 1 }, (_, at) => start + at * stepMs);
+}
+
 /** @param {{ key: string, value?: any }[]} labels @returns {Series['labels']} */
 const labelsOf = (labels) => Object.fromEntries(labels.map(({ key, value }) => [key, scalarOf(value)]));
 
@@ -48,9 +63,13 @@ const labelsOf = (labels) => Object.fromEntries(labels.map(({ key, value }) => [
  */
 export function measured({ series = [] }) {
   const times = new Set(series.flatMap(({ samples = [] }) => samples.map(({ timestampMs }) => Number(timestampMs))));
-  const ends = [...times].sort((a, b) => a - b);
+  const sampled = [...times].sort((a, b) => a - b);
+  const ends = steps && sampled.length > 0 ? allEnds(sampled, steps) : sampled;
+  /** @param {number} ms */
+  const endOf = (ms) => (steps ? ends[Math.ceil((ms - ends[0]) / steps.stepMs)] : ms);
   const all = series.map(({ labels = [], samples = [], value }) => {
-    const byTime = new Map(samples.map(({ timestampMs, value }) => [Number(timestampMs), value]));
+    // JSON leaves out a value of 0.
+    const byTime = new Map(samples.map(({ timestampMs, value = 0 }) => [endOf(Number(timestampMs)), value]));
     return { labels: labelsOf(labels), value, points: ends.map((end) => byTime.get(end)) };
   });
   return { series: all, ends };
@@ -67,6 +86,9 @@ export const keyOf =
   (...names) =>
   ({ labels }) =>
     names.map((name) => labels[name] ?? '').join('\n');
+
+/** A key that differs for any two series, also if their labels read the same. @type {Key} */
+export const identityOf = ({ labels }) => JSON.stringify(Object.entries(labels).map(([name, value]) => [name, typeof value, String(value)]));
 
 /** The first of these labels that has a value, with its text; both are empty without any. @param {Series['labels']} labels @param {string[]} names */
 export function firstLabel(labels, names) {

@@ -105,3 +105,16 @@ export function keepReadersPlace(main) {
   };
   main.addEventListener('scroll', noteScroll, true);
 }
+
+/**
+ * Opens a screen in place of another of its kind. A control of the chart builder passes its focus on to the one with its label.
+ * @template T @param {HTMLElement} main @param {() => T} open
+ */
+export function keepingFocus(main, open) {
+  const label = document.activeElement?.closest('.builder') && document.activeElement.ariaLabel;
+  const screen = open();
+  /** @type {HTMLElement[]} */
+  const controls = Array.from(main.querySelectorAll('.builder [aria-label]'));
+  if (label) controls.find((control) => control.ariaLabel === label)?.focus({ preventScroll: true });
+  return screen;
+}

@@ -10,8 +10,8 @@ export const FAILURE = 'span:failed = true';
 /** The field with the reason why a span counts as failed. */
 export const FAILURE_REASON = 'span:failure';
 
-/** @param {string} spans @param {{ isPresumed?: boolean }} [row] Of counts. A view may hide the parents that make spans requests. */
-export const requestsOf = (spans, row) => withFilter(spans, row?.isPresumed ? 'span:entry = "orphan"' : REQUEST);
+/** The requests among some spans, for a link or a scan that has no count. A count comes with its own filter. @param {string} spans */
+export const requestsOf = (spans) => withFilter(spans, REQUEST);
 
 /** The condition on an endpoint's requests. The node counts excess names under patterns. @param {string} name */
 export function operationIs(name) {
@@ -20,9 +20,6 @@ export function operationIs(name) {
   // A route may have `{id}` in its own name, beside a number that the node's pattern replaces too.
   return name.includes('{id}') ? `(${exact} || ${equals('span:operationPattern', name)})` : exact;
 }
-
-/** The outgoing calls. @param {string} spans */
-export const callsOf = (spans) => withFilter(spans, 'span:role = "call" && span:peerType != "consumes"');
 
 /** @typedef {{ service: string, namespace?: string }} ServiceId Without a namespace, the services of that name in all. */
 

@@ -6,6 +6,7 @@
  * work on `tokens`, so they never look into a string, a quoted key or a comment.
  */
 
+import { idOf } from './format.js';
 import { Digits, parseJson } from './json.js';
 
 /** A text in double quotes. It may be unclosed, so that a match never fails and is never tried again from a later quote. */
@@ -213,11 +214,12 @@ export const FAILED = 'status = error';
 /** @typedef {string | number | bigint | boolean} Value */
 
 /**
- * Long integers are `BigInt`s, since they are often ids. Lists, maps, bytes and empty values are `NaN`.
+ * Long integers are `BigInt`s, since they are often ids. Bytes are hexadecimal text, as in TraceQL. Lists, maps and empty values are `NaN`.
  * @param {import('../trace/spans.js').AnyValue} [value]
  * @returns {Value}
  */
-export function scalarOf({ stringValue, boolValue, intValue, doubleValue } = {}) {
+export function scalarOf({ stringValue, boolValue, intValue, doubleValue, bytesValue } = {}) {
+  if (bytesValue) return idOf(bytesValue);
   if (intValue !== undefined && !Number.isSafeInteger(Number(intValue))) return BigInt(intValue);
   return stringValue ?? boolValue ?? Number(intValue ?? doubleValue);
 }
@@ -259,7 +261,7 @@ function startsWith(field, text) {
 }
 
 /** Attributes, and the intrinsics that a span may lack. */
-const OPTIONAL = /\.|^(llm|event|link):|^parent$|^span:(error|statement|failure|entry|peer|parentID)/;
+export const OPTIONAL = /\.|^(llm|event|link):|^parent$|^span:(error|statement|failure|entry|peer|parentID)/;
 /** Those of them whose value may be any text. */
 const FREE_TEXT = /\.|^(llm:(model|provider|tool|conversation|user)|event:name|span:(error|statement|peer))$/;
 
@@ -270,15 +272,17 @@ const isAbsent = (field) => (field.endsWith('service.name') ? `!(${field} != nil
 const UNTYPED = /\.|^llm:(conversation|user)$/;
 /** A list is selected by this many of its items. */
 const ITEMS_MAX = 4;
+/** This many conditions tell a list from the lists of other series, so that its link fits into a URL. */
+const DIFFERENCES_MAX = 30;
 
-/** The condition on a list with these items, of which `null` stands for NaN. @param {string} field @param {unknown[]} items */
-function hasItems(field, items) {
+/** The items of a label that stands for a list, with NaN for those without a literal. @param {string} field @param {Value | undefined} label @returns {Value[] | undefined} */
+function listIn(field, label) {
   /** @param {any} item @returns {Value} */
   const valueOf = (item) => {
     if (item instanceof Digits) return /^-?\d+$/.test(`${item}`) ? BigInt(`${item}`) : Number(`${item}`);
     return typeof item === 'object' ? NaN : item;
   };
-  return items.slice(0, ITEMS_MAX).map((item) => equals(field, valueOf(item))).join(' && ');
+  return typeof label === 'string' && label.startsWith('[') && UNTYPED.test(field) ? parseJson(label)?.map(valueOf) : undefined;
 }
 
 /**
@@ -290,8 +294,31 @@ export function labelIs(field, label) {
   if (label === undefined) return OPTIONAL.test(field) ? isAbsent(field) : `!(${field} != nil)`;
   const asSent = equals(field, label);
   if (label === 'nil' && OPTIONAL.test(field)) return FREE_TEXT.test(field) ? `(${isAbsent(field)} || ${asSent})` : isAbsent(field);
-  const items = typeof label === 'string' && label.startsWith('[') && UNTYPED.test(field) ? (parseJson(label) ?? []) : [];
-  return items.length > 0 ? `(${asSent} || (${hasItems(field, items)}))` : asSent;
+  const items = (listIn(field, label) ?? []).slice(0, ITEMS_MAX);
+  return items.length > 0 ? `(${asSent} || (${items.map((item) => equals(field, item)).join(' && ')}))` : asSent;
+}
+
+/** The items of a label: those of a list, or else the label itself. @param {string} field @param {Value | undefined} label */
+const itemsOf = (field, label) => (listIn(field, label) ?? (label === undefined || label === 'nil' ? [] : [label])).filter((item) => !Number.isNaN(item));
+
+/**
+ * The same for one of several series. A condition on a list holds if any item meets it, so lists with other items are ruled out.
+ * @param {string} field
+ * @param {Value | undefined} label
+ * @param {(Value | undefined)[]} labels Those of all series
+ */
+export function labelAmong(field, label, labels) {
+  const own = itemsOf(field, label);
+  const differences = new Set();
+  for (const other of own.length > 0 ? labels : []) {
+    const items = itemsOf(field, other);
+    if (!own.slice(0, ITEMS_MAX).every((item) => items.includes(item))) continue;
+    const [further, lacking] = [items.find((item) => !own.includes(item)), own.find((item) => !items.includes(item))];
+    if (further !== undefined) differences.add(`!(${equals(field, further)})`);
+    else if (lacking !== undefined) differences.add(equals(field, lacking));
+  }
+  const all = [labelIs(field, label), ...differences].slice(0, DIFFERENCES_MAX + 1);
+  return all.length > 1 ? `(${all.join(' && ')})` : all[0];
 }
 
 /**
@@ -433,13 +460,15 @@ export function withFilter(query, condition) {
 }
 
 /**
- * The texts before and after the place for one more condition in the first filter.
+ * The texts before and after the place for one more condition: in a filter that is the last stage, or else in the first one.
  * @param {string} query
  * @returns {[before: string, after: string]}
  */
 export function aroundNextCondition(query) {
-  const [before, inside, after] = parts(query) ?? ['', '', ''];
-  return [`${before}{ ${[...conditions(inside).map(asOperand), ''].join(' && ')}`, ` }${after}`];
+  const last = filtersOf(query).at(-1)?.from ?? 0;
+  const skipped = tokens(query.slice(0, last)).at(-1)?.text === '|' ? query.slice(0, last) : '';
+  const [before, inside, after] = parts(query.slice(skipped.length)) ?? ['', '', ''];
+  return [`${skipped}${before}{ ${[...conditions(inside).map(asOperand), ''].join(' && ')}`, ` }${after}`];
 }
 
 /**

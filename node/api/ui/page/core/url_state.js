@@ -27,6 +27,7 @@
  * @property {string} [incidents]
  * @property {string} [incident] The id of a record
  * @property {string} [list] Rows of the search, `spans` or `traces`, where the query does not decide
+ * @property {string} [chart] In a list: the metrics query, without its filter, of the chart that the reader came from
  * @property {string} [spss] The most spans that are listed of each trace
  * @property {string} [counted] The figure whose link has opened this search
  * @property {string} [q] Search; in a trace, the filter that marks spans
@@ -89,6 +90,7 @@ const FIELDS = [
   'only',
   'overlay',
   'list',
+  'chart',
   'spss',
   'counted',
   'sort',

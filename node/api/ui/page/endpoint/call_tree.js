@@ -23,6 +23,7 @@ import { href } from '../core/url_state.js';
  */
 /** @typedef {{ is_sample: boolean, groups: Group[], nodes: TreeNode[], lack: string }} CallTree */
 
+const N_PLUS_ONE = 'Of the requests that make this call, at least 10 % repeat it 5 times or more.';
 const FRAME_PX = 22;
 const SHARE_MIN = 0.002;
 /** A difference below this share of the slower group's duration is not marked. */
@@ -80,7 +81,7 @@ function flameGraph({ nodes, groups, is_sample }, at, widthMs) {
 function nameCell(node, at) {
   const props = { href: href({ ...(node.groups[at].example ?? node.groups[0].example) }), title: nameOf(node) };
   const style = { 'padding-left': `${Math.min(node.depth, 16) * 12}px` };
-  return el('div.indent', { style }, el('a.cut.plain', props, serviceLabel(node.service, nameOf(node))), node.is_n_plus_one && el('span.badge.warning', 'N+1'));
+  return el('div.indent', { style }, el('a.cut.plain', props, serviceLabel(node.service, nameOf(node))), node.is_n_plus_one && el('span.badge.warning', { title: N_PLUS_ONE }, 'N+1'));
 }
 
 /** @param {TreeNode} node @param {number} at */
@@ -131,7 +132,7 @@ const repeatedCalls = ({ nodes }) =>
         'p.partial',
         el('b', `N+1 ${node.statement ? 'query' : 'call'} in ${node.service}: `),
         el('a', { href: href({ ...example }) }, el('code', nameOf(node))),
-        ` runs in a loop of ${short(calls)} times in ${percent(requests)} of the requests. It takes ${percent(time)} of their time.`,
+        ` runs in a loop of ${short(calls)} times in ${percent(requests)} of all requests. It takes ${percent(time)} of their time.`,
       );
     });
 

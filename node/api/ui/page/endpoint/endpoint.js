@@ -1,11 +1,11 @@
 /** An endpoint's page: its numbers and charts, the call tree that explains its latency, its errors, and traces. */
 
 /** @import { CallTree } from './call_tree.js' */
-import { serviceLabel } from '../components/colour.js';
+import { serviceTitle } from '../components/colour.js';
 import { panel } from '../components/panel.js';
 import { countCell } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
-import { loadCounts, stepsIn, together } from '../core/counts.js';
+import { loadCounts, spansOf, stepsIn, together } from '../core/counts.js';
 import { button, el, replace } from '../core/dom.js';
 import { counted } from '../core/format.js';
 import { requestsOf } from '../core/requests.js';
@@ -43,13 +43,13 @@ export function open(root, state, context) {
   context.title(`${id.service} ${endpoint}`);
 
   const links = el('span.links');
-  const head = el('div.trace-head', el('h1', el('a', { href: scope.link(id) }, serviceLabel(id.service, id.namespace)), ` ${endpoint}`), links);
+  const head = el('div.trace-head', el('h1', el('a', { href: scope.link(id) }, serviceTitle(id)), ` ${endpoint}`), links);
   const charts = chartsPanel('operation', scope, async () => {
     // Rates are of the same range as on the service's page.
     if (screen.counts.mayFit) await screen.counts.load();
     const asked = await screen.counts.scope();
     const counts = await loadCounts('operation', asked, { steps: stepsIn(asked.window) });
-    const q = requestsOf(spans, counts.rows[0]);
+    const q = counts.all ? spansOf(counts.all) : requestsOf(spans);
     const { count } = together(counts.rows);
     replace(
       links,
@@ -57,7 +57,7 @@ export function open(root, state, context) {
       el('a', { href: scope.searchLink(q, { sort: 'took' }) }, 'Slowest requests'),
       el('a', { href: scope.searchLink(q, { panel: 'breakdown' }) }, 'Group by'),
     );
-    return { counts, requests: { curves: 'all', filter: q } };
+    return { counts };
   });
 
   const breakdown = el('div.latency', el('p.soft', 'Merging requests…'));

@@ -31,7 +31,7 @@ function selectionOf({ only: { operation, peer, system, origin } }) {
 
 /** @param {Group} group @param {Scope} scope */
 function headOf(group, scope) {
-  const { service, namespace, spanName, firstSeen, lastSeen, firstRelease, introducedBy, regressedAt } = group;
+  const { service, spanName, firstSeen, lastSeen, firstRelease, introducedBy, regressedAt } = group;
   const q = `{ ${group.filter} }`;
   /** @param {string} label @param {number} seconds */
   const moment = (label, seconds) => el('span', `${label} `, el('a', { href: href({ ...read(), ...around(seconds) }), title: 'Show that hour' }, clock(seconds * 1000)));
@@ -40,7 +40,7 @@ function headOf(group, scope) {
     el(
       'div.trace-head',
       statusBadge(group),
-      el('a.plain', { href: scope.link(serviceOf(group, scope)) }, serviceLabel(service, spanName ? operationOf(group) : undefined, namespace)),
+      el('a.plain', { href: scope.link(serviceOf(group, scope)) }, serviceLabel(service, spanName ? operationOf(group) : undefined, serviceOf(group, scope).namespace)),
       moment('First seen', firstSeen),
       firstRelease && el('span', introducedBy ? `Introduced by ${introducedBy}` : `First release ${firstRelease}`),
       regressedAt !== undefined && moment('Regressed', regressedAt),

@@ -66,7 +66,7 @@ export function analysedView(cause, to) {
     title,
     isTime ? inSeconds : perSecond,
     (first, last) => go({ q, ...between(first, last) }),
-    (first, last) => go(between(first, last)),
+    { zoomsInPlace: true },
   );
   chart.mark([{ ms: since * 1000, text: 'onset', class: 'error' }, ...(until ? [{ ms: until * 1000, text: 'end' }] : [])]);
   const card = panel('card', [el('h2', title), chart.element], async () => {

@@ -61,7 +61,7 @@ function chartOf({ start, end, impact, chart, timeline }, title, format, lines) 
     title,
     format,
     (first, last) => go({ q: `{ ${impact.filter} }`, ...between(first, last) }),
-    (first, last) => go(between(first, last)),
+    { zoomsInPlace: true },
   );
   // Empty steps at the end leave room for the label of a late mark after it.
   const length = Math.max(chart.requests.length, Math.ceil(((end ?? start) - chart.start) / chart.step / LAST_MARK));

@@ -4,7 +4,7 @@
 /** @import { Scope } from '../core/scope.js' */
 /** @import { ServiceId } from '../core/requests.js' */
 /** @import { Call } from './layout.js' */
-import { serviceLabel } from '../components/colour.js';
+import { namespaceName, serviceTitle } from '../components/colour.js';
 import { countCell, shareCell } from '../components/tables.js';
 import { el } from '../core/dom.js';
 import { duration } from '../core/format.js';
@@ -19,6 +19,7 @@ const calleeOf = ({ peer, peerNamespace }) => ({ service: peer, namespace: peerN
 /** The calls that a filter counts are its own spans, and those that it answers. @param {Row} row @param {string} filter @param {string} condition */
 function spansOf(row, filter, condition) {
   const own = withFilter(withFilter(filter, row.filter), condition);
+  if (row.query && filter === '{ }') return condition ? `${row.query} | { ${condition} }` : row.query;
   if (filter === '{ }' || row.type !== 'service') return own;
   return `${own} || (${withFilter(filter, 'kind = server')} < ${withFilter(`{ ${row.filter} }`, condition)})`;
 }
@@ -59,7 +60,9 @@ export function callOf(row, filter, idOf = shortIds([])) {
 /** Pure. @param {Counts} counts @param {string} filter @param {ServiceId[]} [others] Further services that vertices must tell apart @returns {Call[]} */
 export function callsIn({ rows, scope }, filter, others = []) {
   const idOf = shortIds([...servicesIn(rows), ...others]);
-  return rows.map((row) => Object.assign(callOf(row, filter, idOf), { scope }));
+  // The node's query for calls into an environment has that environment already, and finds spans outside of it.
+  const anywhere = scope.narrowed({}, { env: undefined });
+  return rows.map((row) => Object.assign(callOf(row, filter, idOf), { scope: row.query && filter === '{ }' ? anywhere : scope }));
 }
 
 /**
@@ -93,10 +96,10 @@ export function merged(calls) {
 /** @param {Scope} scope @param {string} vertex @param {string} [known] The namespace of a service, which these calls may not need to tell it apart */
 export function vertexLabel(scope, vertex, known) {
   const [name, type, namespace] = partsOf(vertex);
-  if (type === 'namespace') return [name, el('span.soft', ` ${type}`)];
+  if (type === 'namespace') return [namespaceName(name), el('span.soft', ` ${type}`)];
   return type
     ? [el('a', { href: scope.link({ peer: name, type }) }, name), el('span.soft', ` ${type}`)]
-    : el('a', { href: scope.link({ service: name, namespace: namespace ?? (known || null) }) }, serviceLabel(name, namespace));
+    : el('a', { href: scope.link({ service: name, namespace: namespace ?? (known || null) }) }, serviceTitle({ service: name, namespace }));
 }
 
 /** @param {Scope} scope @param {Call} call @param {'from' | 'to'} end */

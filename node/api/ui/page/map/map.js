@@ -9,14 +9,15 @@
 /** @import { Call } from './layout.js' */
 import { go, href, read } from '../core/url_state.js';
 import { changesPanel } from '../components/changes.js';
+import { nearest } from '../components/empty_state.js';
 import { queryInput } from '../components/query_input.js';
-import { colourOf } from '../components/colour.js';
+import { colourOf, namespaceName } from '../components/colour.js';
 import { loadCounts } from '../core/counts.js';
 import { el, replace, svg } from '../core/dom.js';
 import { count, counted, duration, percent } from '../core/format.js';
 import { Scope } from '../core/scope.js';
 import { layout } from './layout.js';
-import { collapsed, namespaceCards, namespaceName } from './namespaces.js';
+import { collapsed, namespaceCards } from './namespaces.js';
 import { COSTLY_MS, keepLoaded } from '../components/refresh.js';
 import { pagedTable } from '../components/tables.js';
 import { ERRORS_BAD, inService, shortIds } from '../core/requests.js';
@@ -84,6 +85,8 @@ export function open(root, state, context) {
   /** @type {Map<string, import('./namespaces.js').Service>} */
   let services = new Map();
   let isLoaded = false;
+  /** Leads from an empty map to the time of the newest call. */
+  const newestCall = el('p');
 
   async function load() {
     changes.load();
@@ -109,6 +112,8 @@ export function open(root, state, context) {
     nameServices(servicesIn(byCall.rows));
     replace(notes, (state.map ? rangeNote('Calls', scope.window) : '') + byCall.scope.note || null);
     await scanner.update(byCall);
+    const link = byCall.rows.length === 0 && (await nearest(withFilter(filter, 'span:peerType != nil')));
+    replace(newestCall, link && ['The newest call is from ', link]);
     isLoaded = true;
     draw();
     return [servicesLack, byCall.lack];
@@ -185,7 +190,7 @@ export function open(root, state, context) {
       place,
       hasCards && namespaceCards(own, blamed, whole, isWhole),
       shown.length > 0 && drawing(shown, services, causes, place.clientWidth - GAP_MIN, linkOf),
-      isEmpty && el('div.absent', el('h1', 'No calls between services'), el('p', isWhole || own.length > 0 ? 'No call matches in this window.' : 'Nothing of this name has spans or calls in this window.')),
+      isEmpty && el('div.absent', el('h1', 'No calls between services'), el('p', isWhole || own.length > 0 ? 'No call matches in this window.' : 'Nothing of this name has spans or calls in this window.'), newestCall),
     );
   }
 
@@ -288,8 +293,8 @@ function drawing(calls, services, causes, room, link) {
       el(
         'span',
         isCause && el('span.error', { title: 'A cause of the change' }, '! '),
-        label || '(no name)',
-        !type && namespace && el('span.soft', ` ${namespace}`),
+        type === 'namespace' ? namespaceName(label) : label || '(no name)',
+        !type && namespace !== undefined && el('span.soft', ` ${namespaceName(namespace)}`),
       ),
       type && el('small', type, waits.length > 0 && ` · wait ${duration(maxOf(waits))}`),
     );

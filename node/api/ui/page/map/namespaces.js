@@ -2,7 +2,7 @@
 
 /** @import { Changes } from '../core/url_state.js' */
 /** @import { Call } from './layout.js' */
-import { serviceLabel } from '../components/colour.js';
+import { namespaceName, serviceLabel } from '../components/colour.js';
 import { el } from '../core/dom.js';
 import { count, counted, percent } from '../core/format.js';
 import { ERRORS_BAD, unhealthyFirst } from '../core/requests.js';
@@ -14,9 +14,6 @@ import { serviceAt, toVertex } from './vertex.js';
 
 /** Services on all cards together, and the least on one. */
 const [LISTED, LISTED_MIN] = [60, 4];
-
-/** @param {string} namespace */
-export const namespaceName = (namespace) => namespace || '(no namespace)';
 
 /**
  * The calls with each service outside `open` replaced by its namespace. Pure.

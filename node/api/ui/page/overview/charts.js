@@ -9,10 +9,10 @@
 import { lineChart } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
 import { failures } from '../components/tables.js';
-import { endsOf, ratesOf, together } from '../core/counts.js';
+import { endsOf, ratesOf, spansOf } from '../core/counts.js';
 import { button, el, replace, set } from '../core/dom.js';
 import { inSeconds, perSecond } from '../core/format.js';
-import { callsOf, FAILURE } from '../core/requests.js';
+import { FAILURE } from '../core/requests.js';
 import { settings } from '../core/settings.js';
 import { atLeast, withFilter } from '../core/traceql.js';
 import { between, go, read } from '../core/url_state.js';
@@ -35,13 +35,10 @@ function card(scope, label, format, condition) {
   return self;
 }
 
-/** @typedef {{ curves: 'all' | 'roots', filter: string }} Requests One set of curves in the counts, and its spans */
-
 /**
  * @typedef {object} Charted
  * @property {Counts} counts
- * @property {Requests} requests
- * @property {Requests} [judged] The requests whose errors are drawn, if they are others
+ * @property {'all' | 'roots'} [of] The set of curves that all three charts show
  * @property {string} [title]
  */
 
@@ -73,44 +70,41 @@ export function chartsPanel(by, scope, load) {
   let earlier;
 
   /** @param {Charted} charted */
-  function draw({ counts, requests, judged = requests, title = noun }) {
-    const curves = counts[requests.curves];
+  function draw({ counts, of = 'all', title = noun }) {
+    const curves = counts[of];
+    const filter = curves ? spansOf(curves) : scope.spans;
     const ends = endsOf(counts, curves?.counts ?? []);
     const lastWeek = wantsLastWeek() ? earlier : undefined;
     /**
      * A line, and the same line of last week.
      * @param {Omit<Line, 'points'>} line
-     * @param {Requests} of
      * @param {(counts: Counts, curves: Curves) => (number | null)[]} pointsOf
      * @returns {Line[]}
      */
-    function linesOf(line, of, pointsOf) {
-      const present = counts[of.curves];
-      const past = lastWeek?.[of.curves];
-      const own = { ...line, points: present ? pointsOf(counts, present).map((point) => point ?? undefined) : [] };
-      if (!lastWeek || !past || !present) return [own];
+    function linesOf(line, pointsOf) {
+      const past = lastWeek?.[of];
+      const own = { ...line, points: curves ? pointsOf(counts, curves).map((point) => point ?? undefined) : [] };
+      if (!lastWeek || !past || !curves) return [own];
       const points = aligned({ ...counts, length: ends.length }, lastWeek, past.counts, pointsOf(lastWeek, past));
       return [own, { name: `${line.name} last week`, class: `${line.class}.earlier`, points }];
     }
-    rate.filter = requests.filter;
-    times.filter = requests.filter;
-    errors.filter = judged.filter;
+    for (const one of [rate, errors, times]) one.filter = filter;
     replace(rate.head, `${title} `, el('strong', perSecond((curves?.count ?? 0) / (counts.end - counts.start))));
-    replace(failedShare, failures(counts.scope, judged.filter, counts[judged.curves]));
+    replace(failedShare, failures(counts.scope, filter, curves));
     replace(
       times.head,
       PERCENTILES.map((name) => [el(`span.${name}`, name), ' ', el('strong', curves ? inSeconds(curves[name]) : '–'), '  ']),
     );
-    rate.show(linesOf({ name: noun, class: 'accent' }, requests, (steps, own) => ratesOf(steps, own.counts)), ends);
-    errors.show(linesOf({ name: `Failed ${noun.toLowerCase()}`, class: 'failed' }, judged, (steps, own) => ratesOf(steps, own.failures)), ends);
+    rate.show(linesOf({ name: noun, class: 'accent' }, (steps, own) => ratesOf(steps, own.counts)), ends);
+    errors.show(linesOf({ name: `Failed ${noun.toLowerCase()}`, class: 'failed' }, (steps, own) => ratesOf(steps, own.failures)), ends);
     /** @param {typeof PERCENTILES[number]} name */
     const percentileLines = (name) =>
-      linesOf({ name, class: name }, requests, (steps, own) => {
+      linesOf({ name, class: name }, (steps, own) => {
         const settled = settledSteps(steps, own.counts);
         return own[`${name}s`].map((seconds, at) => (at < settled ? seconds : null));
       });
     times.show(PERCENTILES.flatMap(percentileLines), ends);
-    const isAbsent = lastWeek && !lastWeek[requests.curves];
+    const isAbsent = lastWeek && !lastWeek[of];
     replace(note, isAbsent && `No ${noun.toLowerCase()} are stored for this time last week. Traces are kept for ${settings.retention}.`);
   }
 
@@ -135,7 +129,7 @@ export function chartsPanel(by, scope, load) {
   return Object.assign(charts, {
     mark,
     /** @param {Counts} calls */
-    showCalls: (calls) => replace(failedCalls, failures(calls.scope, callsOf(scope.spans), together(calls.callers))),
+    showCalls: (calls) => replace(failedCalls, failures(calls.scope, spansOf(calls.allCallers), calls.allCallers)),
     /** Follows the URL's choice of the overlay. */
     update() {
       if (toggle.ariaPressed === String(wantsLastWeek())) return;

@@ -25,9 +25,9 @@ export const STATUSES = {
   unknown: { label: 'Too little history', class: 'soft' },
 };
 
-/** A release that has brought an error says more than a history that is too short. @param {Group} group */
+/** The badge of a new error says whether a release has brought it. @param {Group} group */
 export function statusBadge({ status, introducedBy }) {
-  if (introducedBy && ['new', 'unknown'].includes(status)) {
+  if (introducedBy && status === 'new') {
     return el('span.badge.error', { title: `Earlier releases did not have it, and it began with ${introducedBy}` }, 'New in release');
   }
   return el(`span.badge.${STATUSES[status].class}`, STATUSES[status].label);
@@ -71,16 +71,17 @@ function cellsOf(group, answer, namespace) {
 export function errorsTable(rows, empty, { hasRelease = false } = {}) {
   const table = pagedTable('error-groups', {}, rows, empty);
   const note = el('p.soft.range');
-  /** @param {Groups} answer @param {Group[]} [groups] */
-  function show(answer, groups = answer.groups) {
-    const hasStatus = groups.some(({ status, introducedBy }) => status !== 'unknown' || introducedBy);
+  /** @param {Groups} answer */
+  function show(answer) {
+    const { groups } = answer;
+    const hasStatus = groups.some(({ status }) => status !== 'unknown');
     const columns = {
       Operation: '',
       Message: 'message',
       ...(hasStatus && { Status: '' }),
       Count: 'number',
       'Over time': 'curve',
-      'First seen': '',
+      'First seen': 'first-seen',
       'Last seen': 'last-seen',
       ...(hasRelease && { 'First release': 'release' }),
       Examples: 'examples',

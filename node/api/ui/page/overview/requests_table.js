@@ -4,10 +4,10 @@
 /** @import { ServiceId } from '../core/requests.js' */
 import { sparkline } from '../components/line_chart.js';
 import { countCell, failures, pagedTable } from '../components/tables.js';
-import { ratesOf } from '../core/counts.js';
+import { ratesOf, spansOf } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { inSeconds, perSecond } from '../core/format.js';
-import { callsOf, inService, requestsOf, shortIds, unhealthyFirst } from '../core/requests.js';
+import { inService, shortIds, unhealthyFirst } from '../core/requests.js';
 
 const ROWS = 10;
 const PERCENTILES = /** @type {const} */ (['p50', 'p95', 'p99']);
@@ -37,15 +37,15 @@ export function requestsTable(head, label) {
 
   /** @param {Counts} counts @param {Row} row @param {ServiceId} id */
   function cells(counts, row, id) {
-    const { spans } = counts.scope.narrowed({ ...id, operation: row.operation });
-    const filter = requestsOf(spans, row);
+    const filter = spansOf(row);
+    const outgoing = sent.get(inService(row));
     return [
       [label(id, nameOf(row)), rank(row) < causes.length && el('span.badge.error', 'Root cause')],
       countCell(counts.scope, filter, row.count),
       perSecond(row.count / (counts.end - counts.start)),
       sparkline(ratesOf(counts, row.counts)),
       failures(counts.scope, filter, row),
-      ...(isService ? [calls ? failures(calls.scope, callsOf(spans), sent.get(inService(row))) : '–'] : []),
+      ...(isService ? [calls && outgoing ? failures(calls.scope, spansOf(outgoing), outgoing) : '–'] : []),
       ...PERCENTILES.map((name) => inSeconds(row[name])),
     ];
   }

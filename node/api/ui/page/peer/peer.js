@@ -1,20 +1,19 @@
 /** The page of a database, a queue or an external host: its charts, the services that use it, its statements or wait times, and its errors. */
 
-/** @import { Counts, Row } from '../core/counts.js' */
+/** @import { Counts } from '../core/counts.js' */
 /** @import { Only } from '../core/scope.js' */
 /** @import { Call } from '../map/layout.js' */
-import { colourOf } from '../components/colour.js';
+import { lineColours } from '../components/colour.js';
 import { nothingIn } from '../components/empty_state.js';
 import { lineChart } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
 import { COSTLY_MS, keepLoaded, refreshMsOf } from '../components/refresh.js';
 import { pagedTable } from '../components/tables.js';
-import { endsOf, loadCounts, ratesOf, stepsIn } from '../core/counts.js';
+import { endsOf, loadCounts, ratesOf, spansOf, stepsIn } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { perSecond } from '../core/format.js';
 import { shortIds } from '../core/requests.js';
 import { Scope } from '../core/scope.js';
-import { equals, escapeRegex, literal, serviceIs, withFilter } from '../core/traceql.js';
 import { between, go } from '../core/url_state.js';
 import { byHealth, callCells, callColumns, callOf, callsIn, endLabel, hasWait } from '../map/calls.js';
 import { serviceAt, toVertex } from '../map/vertex.js';
@@ -26,21 +25,7 @@ import { statementsPanel } from '../service/statements.js';
 
 const CURVES_MAX = 8;
 const ROWS = 10;
-/** Naming the callers lets a scan skip the traces of other services. More would make the URL too long. */
-const NAMED_MAX = 20;
 const KINDS = new Map(Object.entries({ outside: 'External host', queue: 'Queue', database: 'Database' }));
-
-/** The spans of all calls to one peer. Pure. @param {Row[]} rows */
-export function peerFilter(rows) {
-  const [{ type, peer, system }] = rows;
-  const services = [...new Set(rows.map(({ service }) => serviceIs(service)))];
-  const condition =
-    {
-      database: `span:peerType = "database" && ${equals('span:peer', [system, peer].filter(Boolean).join('://'))}`,
-      host: `span:peerType = "host" && span:peer =~ ${literal(`${escapeRegex(peer)}(:\\d+)?`)}`,
-    }[type] ?? `span:peerType =~ "produces|consumes" && ${equals('span:peer', peer)}`;
-  return withFilter(services.length <= NAMED_MAX ? `{ ${services.join(' || ')} }` : '{ }', condition);
-}
 
 /** @param {string} title @param {'from' | 'to'} side */
 function callsTable(title, side) {
@@ -81,10 +66,12 @@ function rateChart(scope) {
   /** @param {Counts} counts */
   function show(counts) {
     const idOf = shortIds(counts.rows);
-    const lines = counts.rows.slice(0, CURVES_MAX).map((row) => {
+    const drawn = counts.rows.slice(0, CURVES_MAX);
+    const colours = lineColours(drawn.map(({ service }) => service));
+    const lines = drawn.map((row, at) => {
       const name = [row.service, idOf(row).namespace, ['produces', 'consumes'].includes(row.type) && row.type].filter(Boolean).join(' ');
       filters.set(name, callOf(row, '{ }').q);
-      return { name, points: ratesOf(counts, row.counts), colour: colourOf(row.service) };
+      return { name, points: ratesOf(counts, row.counts), colour: colours[at] };
     });
     replace(title, 'Calls by service', counts.rows.length > CURVES_MAX && `, the ${CURVES_MAX} busiest of ${counts.rows.length}`);
     chart.show(lines, endsOf(counts, counts.rows[0]?.counts ?? []));
@@ -121,7 +108,7 @@ function peerView(scope, vertex, counts) {
   const callers = callsTable(isQueue ? 'Producers' : 'Callers', 'from');
   const consumers = isQueue ? consumersPanel(vertex, () => counts) : undefined;
   // The durations of sending and of processing messages do not belong in one curve.
-  const charts = isQueue ? undefined : chartsPanel('call', scope, async () => ({ counts, requests: { curves: 'all', filter: peerFilter(counts.rows) } }));
+  const charts = isQueue ? undefined : chartsPanel('call', scope, async () => ({ counts }));
   const rates = rateChart(scope);
   const statements = type === 'database' ? statementsPanel(async () => new Scope(scope.state, { peer, system })) : undefined;
   const errors = errorsPanel('Errors', async () => scope);
@@ -131,7 +118,7 @@ function peerView(scope, vertex, counts) {
   /** Returns why the parts are partial. @param {Counts} latest */
   async function show(latest) {
     counts = latest;
-    const q = peerFilter(counts.rows);
+    const q = counts.all ? spansOf(counts.all) : '{ }';
     replace(links, el('a', { href: scope.searchLink(q) }, 'Show spans'), el('a', { href: scope.searchLink(q, { panel: 'breakdown', by: 'name' }) }, 'Group by'));
     rates.element.hidden = !isQueue && counts.rows.length < 2;
     rates.show(counts);

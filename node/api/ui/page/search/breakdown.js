@@ -14,15 +14,16 @@ import { withProgress } from '../components/panel.js';
 import { countCell, pagedTable, shareCell } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { button, el, replace, set } from '../core/dom.js';
-import { inSeconds, perSecond } from '../core/format.js';
+import { inSeconds, labelText, perSecond } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { total } from '../core/metrics.js';
 import { FAILURE, measure, REQUEST } from '../core/requests.js';
 import { allowed } from '../core/time_range.js';
-import { atLeast, fieldOf, isQueryable, labelIs, splitSymptom } from '../core/traceql.js';
+import { atLeast, fieldOf, isQueryable, labelAmong, labelIs, splitSymptom } from '../core/traceql.js';
 import { go, read } from '../core/url_state.js';
 import { resultKey } from './columns.js';
 import { inSameSpan } from './filters.js';
+import { isPresent, similarKeys } from './hints.js';
 
 /** Values taken from the selection, and as many from the population. */
 const VALUES_MAX = 10;
@@ -32,6 +33,8 @@ const SPANS_MIN = 5;
 const LEAD_MIN = 0.2;
 /** Proposed whenever they have several values. */
 const AUDIENCE = /service\.version|region|zone|environment|(customer|tenant)\b|user\.id|pod\.name/;
+/** Always proposed, because a selection that lies on one pod has no other value to compare with. */
+const POD = 'resource.k8s.pod.name';
 const CUSTOMER = /(customer|tenant|account|user|org|organization|session)([._]?(id|name))?$/i;
 const CLIENT = /user_agent(\.original)?$|\.client\.address$|\.http\.route$/;
 /** Names of customers and clients that are looked for, and in how many traces. */
@@ -120,9 +123,9 @@ export async function showBreakdown(place, query, scope) {
     known.map(([name]) => name),
     window,
   );
-  const telling = [...proposedAttributes(counts).slice(0, PROPOSALS_MAX), ...audience.slice(0, 4)];
-  // The other attributes of the selected spans fill the list, those with the most values first.
   const keys = counts.flatMap(({ labels }) => (labels.__meta_type === 'selection' ? Object.keys(labels) : []));
+  const telling = [...proposedAttributes(counts).slice(0, PROPOSALS_MAX), ...audience.slice(0, 4), ...(keys.includes(POD) ? [POD] : [])];
+  // The other attributes of the selected spans fill the list, those with the most values first.
   const own = [...Map.groupBy(keys, String)].filter(([name]) => /^(span|resource)\./.test(name) && !NOT_PROPOSED.test(name));
   own.sort(([, a], [, b]) => b.length - a.length);
   const proposed = [
@@ -144,7 +147,7 @@ export async function showBreakdown(place, query, scope) {
     // Each choice gets its own element, so that a late answer cannot overwrite a newer one.
     const target = el('div.part', 'Counting…');
     replace(result, target);
-    attempt(target, async () => replace(target, await withProgress(target, async () => breakdownTable(query, await groupingField(query, by, window), scope))));
+    attempt(target, async () => replace(target, await withProgress(target, async () => breakdownTable(query, await groupingField(query, by, window), scope, choose))));
   }
   show(fieldOf(read().by ?? proposed[0] ?? 'service'));
 }
@@ -153,10 +156,11 @@ export async function showBreakdown(place, query, scope) {
  * @param {string} query
  * @param {string} by
  * @param {Scope} scope
+ * @param {(by: string) => void} choose Groups by another field
  * @param {number} [level] In `RELATIVES`: a customer is often known only at the root.
  * @returns {Promise<import('../core/dom.js').Child>}
  */
-async function breakdownTable(query, by, scope, level = 0) {
+async function breakdownTable(query, by, scope, choose, level = 0) {
   const { window } = scope;
   const { title, operator } = RELATIVES[level];
   const { population, symptom } = splitSymptom(query);
@@ -167,10 +171,11 @@ async function breakdownTable(query, by, scope, level = 0) {
   const valueOf = ({ labels }) => labels[by] ?? labels[Object.keys(labels).find((key) => key !== 'p') ?? ''] ?? 'nil';
   const top = await run(...[...new Set([selected, all])].map((q) => `${q} | count_over_time() by (${by}) | topk(${VALUES_MAX})`));
   const values = [...new Set(top.flatMap(({ series }) => series.map(valueOf)))].filter((value) => !Number.isNaN(value));
-  if (values.every((value) => value === 'nil'))
+  const isAllNil = values.every((value) => value === 'nil');
+  if (isAllNil && !(values.length > 0 && (await isPresent(selected, by, scope))))
     return level + 1 < RELATIVES.length
-      ? breakdownTable(query, by, scope, level + 1)
-      : el('p', `No span of these traces has a plain value of ${by}.`);
+      ? breakdownTable(query, by, scope, choose, level + 1)
+      : el('p', `No span of these traces has a plain value of ${by}. `, await similarKeys(by, scope, choose));
 
   const isCut = top.some(({ series }) => series.length >= VALUES_MAX);
   const listed = isCut ? `| { ${values.map((value) => labelIs(by, value)).join(' || ')} }` : '';
@@ -186,11 +191,11 @@ async function breakdownTable(query, by, scope, level = 0) {
   });
   groups.sort((a, b) => b.affected - a.affected || b.spans - a.spans);
   const rows = groups.map(({ value, affected, spans, errors, durations }) => {
-    const is = labelIs(by, value);
+    const is = labelAmong(by, value, values);
     const q = operator ? `{ ${is} } ${operator.replace('<<', '>>')} (${query})` : inSameSpan(query, is);
     const own = inSameSpan(all, is);
     return () => [
-      el('a.cut', { href: scope.searchLink(q), title: value }, value === 'nil' ? '(none)' : String(value)),
+      el('a.cut', { href: scope.searchLink(q), title: value }, isAllNil ? 'nil, or none' : labelText(value)),
       countCell(scope, inSameSpan(selected, is), affected),
       ...(symptom ? [countCell(scope, own, spans)] : []),
       perSecond(spans / window.seconds),

@@ -5,23 +5,14 @@
 import { attempt } from '../components/error_view.js';
 import { attributeInput } from '../components/query_input.js';
 import { button, el } from '../core/dom.js';
-import { onlyFilter, queryOf, seeksWords } from '../core/traceql.js';
 import { go } from '../core/url_state.js';
 import { groupingField } from './breakdown.js';
 import { chip, chips } from './facets.js';
-import { inSameSpan } from './filters.js';
-import { chartQuery, MEASURES, needsField } from './metrics_query.js';
+import { withTyped } from './filters.js';
+import { chartOf, chartQuery, MEASURES, needsField, withMeasure } from './metrics_query.js';
 
-/** The query of the chart that a search begins with. @param {string} spans */
-export const firstChart = (spans) => chartQuery({ spans, measure: 'count', field: 'duration', keys: [] });
-
-/** The spans that also meet a typed condition. A value may be in any span of their trace. @param {string} spans @param {string} typed */
-function narrowed(spans, typed) {
-  const query = queryOf(typed);
-  const conditions = onlyFilter(query);
-  if (conditions && !seeksWords(query)) return conditions.reduce(inSameSpan, spans);
-  return onlyFilter(spans)?.length === 0 ? query : `(${query}) && (${spans}) | ${spans}`;
-}
+/** The chart of a list's spans, with the choices that the address has kept from an earlier chart. @param {string} spans @param {string} [kept] */
+export const chartOfList = (spans, kept = '') => chartQuery({ measure: 'count', field: 'duration', keys: [], ...chartOf(kept), spans });
 
 /** @param {Chart} chart @param {Scope} scope */
 export function builder(chart, scope) {
@@ -32,17 +23,20 @@ export function builder(chart, scope) {
   /** @type {HTMLSelectElement} */
   const measures = el(
     'select',
-    { 'aria-label': 'Measure', onchange: () => change({ measure: measures.value }) },
+    { 'aria-label': 'Measure', onchange: () => change(withMeasure(chart, measures.value)) },
     Object.entries(MEASURES).map(([value, [label]]) => el('option', { value, selected: value === measure }, label)),
   );
   /** @type {HTMLInputElement} */
   const condition = el('input.box', {
     'aria-label': 'Add a filter',
     placeholder: 'service=cart duration>1s',
-    onchange: () => condition.value.trim() && change({ spans: narrowed(spans, condition.value) }),
+    onchange: () => condition.value.trim() && change({ spans: withTyped(spans, condition.value) }),
   });
   /** @param {string} key */
   const group = (key) => attempt(problems, async () => change({ keys: [...new Set([...keys, await groupingField(spans, key, scope.window)])] }));
+  const choices = chartQuery({ ...chart, spans: '{ }' });
+  /** @param {string} list */
+  const showList = (list) => go(scope.searchOf(spans, { list, chart: choices === chartOfList('{ }') ? null : choices }));
   /** @param {string} label @param {...import('../core/dom.js').Child} controls */
   const row = (label, ...controls) => [el('span.soft', label), el('div.tools', controls)];
   return el(
@@ -51,7 +45,7 @@ export function builder(chart, scope) {
       'Measure',
       measures,
       needsField(measure) && ['of ', el('code', field), attributeInput('Another attribute', scope, (chosen) => change({ field: chosen }))],
-      el('div.choice', button('Spans', () => go(scope.searchOf(spans, { list: 'spans' }))), button('Traces', () => go(scope.searchOf(spans, { list: 'traces' }))), button('Chart', () => {}, { 'aria-pressed': true })),
+      el('div.choice', button('Spans', () => showList('spans')), button('Traces', () => showList('traces')), button('Chart', () => {}, { 'aria-pressed': true })),
     ),
     row('Where', chips(spans, (rest) => change({ spans: rest })), condition),
     measure !== 'differences' &&

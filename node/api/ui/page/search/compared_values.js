@@ -3,9 +3,9 @@
 /** @import { Series } from '../core/metrics.js' */
 import { countCell, pagedTable } from '../components/tables.js';
 import { el, replace } from '../core/dom.js';
-import { counted, percent } from '../core/format.js';
+import { counted, labelText, percent } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
-import { isQueryable, labelIs, onlyFilter } from '../core/traceql.js';
+import { isQueryable, labelAmong, onlyFilter } from '../core/traceql.js';
 import { inSameSpan } from './filters.js';
 
 const ROWS = 20;
@@ -54,8 +54,8 @@ export function comparisonView({ spans, values: [selection = '{ }', listed = `${
       replace(summary, `${counted(found.selected, 'selected span')} against ${counted(found.others, 'other')}, by the ${listed} most frequent values of each attribute.`);
       const rows = found.rows.map(({ field, value, selection: own, baseline, difference }) => () => [
         el('span.cut', { title: field }, field),
-        el('span.cut', { title: value }, value === 'nil' ? '(none)' : String(value)),
-        own.isBound ? '–' : countCell(scope, inSameSpan(selected, labelIs(field, value)), own.spans),
+        el('span.cut', { title: value }, labelText(value)),
+        own.isBound ? '–' : countCell(scope, inSameSpan(selected, labelAmong(field, value, totals.map(({ labels }) => labels[field]))), own.spans),
         shareOf(own),
         shareOf(baseline),
         `${difference > 0 ? '+' : '−'}${percent(Math.abs(difference))}`,

@@ -7,6 +7,7 @@ import { button, el, replace } from '../core/dom.js';
 import { short, times } from '../core/format.js';
 import { allowed, rangeNote } from '../core/time_range.js';
 import { href, read } from '../core/url_state.js';
+import { inTracesWith } from './filters.js';
 
 /**
  * @param {HTMLElement} place
@@ -50,7 +51,7 @@ function item(finding, query) {
       'p.links',
       traces.new && el('a', { href: href({ trace: traces.new, q: filter ? `{ ${filter} }` : null }) }, 'Example'),
       traces.new && traces.old && el('a', { href: href({ trace: traces.new, with: traces.old }) }, 'Compare with a usual one'),
-      filter && el('a', { href: href({ ...read(), q: `(${query}) && { ${filter} }` }) }, 'Add as a filter'),
+      filter && el('a', { href: href({ ...read(), q: inTracesWith(query, filter) }) }, 'Add as a filter'),
     ),
   );
 }

@@ -4,12 +4,12 @@
 import { attempt, partialNotice } from '../components/error_view.js';
 import { attributeInput } from '../components/query_input.js';
 import { button, el, replace } from '../core/dom.js';
-import { count, counted, store, stored } from '../core/format.js';
+import { count, counted, labelText, store, stored } from '../core/format.js';
 import { SERVICE, total } from '../core/metrics.js';
 import { measure } from '../core/requests.js';
 import { thinningNote } from '../core/thinning.js';
-import { fieldOf, labelIs, replaceTokens, typedOf } from '../core/traceql.js';
-import { chipsOf, inSameSpan } from './filters.js';
+import { fieldOf, labelAmong, replaceTokens, typedOf } from '../core/traceql.js';
+import { asOneSpan, chipsOf, inSameSpan, modelOf } from './filters.js';
 
 const VALUES_SHOWN = 6;
 const VALUES_MAX = 50;
@@ -42,7 +42,11 @@ export function chips(query, ask) {
   /** @param {import('./filters.js').Chip} one */
   const chipOf = (one) => chip(shortened(one.condition), one.condition, `Remove the filter ${one.condition}`, () => ask(one.without));
   const filters = chipsOf(query).filter((filter) => filter.length > 0);
-  return filters.length > 0 && el('div.tools.chips', filters.map((filter, at) => el('span.tools', { title: 'Conditions on one span' }, at > 0 && el('span.soft', 'a span with'), filter.map(chipOf))));
+  const joint = modelOf(query) ? 'in traces with' : 'a span with';
+  const groups = filters.map((filter, at) => el('span.tools', { title: 'Conditions on one span' }, at > 0 && el('span.soft', joint), filter.map(chipOf)));
+  const title = 'The spans that meet any of these filters are counted now. Count only those that meet all.';
+  const join = asOneSpan(query) !== query && button('Match all in one span', () => ask(asOneSpan(query)), { class: 'link', title });
+  return filters.length > 0 && el('div.tools.chips', groups, join);
 }
 
 /**
@@ -75,12 +79,13 @@ function facet(field, query, scope, ask) {
   async function load() {
     if (!place.hasChildNodes()) replace(place, el('p.soft', 'Counting…'));
     const { series, lack } = await measure(`${query} | count_over_time() by (${field}) | topk(${VALUES_MAX})`, scope.window);
+    const values = series.map(({ labels }) => Object.values(labels)[0]);
     const items = series
       .toSorted((a, b) => (b.value ?? 0) - (a.value ?? 0))
       .map(({ labels, value: spans = 0 }) => {
         const [value = 'nil'] = Object.values(labels);
-        const text = [el('span.cut', value === 'nil' ? '(none)' : String(value)), el('span.soft', count(spans))];
-        return button(text, () => ask(inSameSpan(query, labelIs(field, value))), { class: 'facet', title: value, disabled: Number.isNaN(value) });
+        const text = [el('span.cut', labelText(value)), el('span.soft', count(spans))];
+        return button(text, () => ask(inSameSpan(query, labelAmong(field, value, values))), { class: 'facet', title: value, disabled: Number.isNaN(value) });
       });
     const showAll = () => {
       shown = VALUES_MAX;

@@ -16,9 +16,9 @@ import { cellsOf, scatterPlot } from './scatter_plot.js';
 /** Dots when the list has only a part of the matches: this many of the slowest traces, and as many exemplars from the whole window. */
 const EXTRA_DOTS = 100;
 
-/** @param {string} query @param {Parameters<typeof scatterPlot>[0]} drag @param {Parameters<typeof scatterPlot>[1]} click */
-export function matchPlot(query, drag, click) {
-  const plot = scatterPlot(drag, click);
+/** @param {string} query @param {Parameters<typeof scatterPlot>[0]} events */
+export function matchPlot(query, events) {
+  const plot = scatterPlot(events);
   /** @type {Cell[]} */
   let cells = [];
   /** @type {Dot[]} */

@@ -1,10 +1,12 @@
 /** Writes the metrics queries of the query builder, and takes any metrics query apart. Pure. */
 
+import { identityOf, sum, total } from '../core/metrics.js';
 import { FAILURE } from '../core/requests.js';
-import { labelIs, split, textOf, tokens } from '../core/traceql.js';
+import { labelAmong, OPTIONAL, split, textOf, tokens } from '../core/traceql.js';
 import { inSameSpan } from './filters.js';
 
 /** @typedef {{ spans: string, measure: string, field: string, keys: string[] }} Chart `field`: what is measured, if not the spans themselves */
+/** @typedef {import('../core/metrics.js').Series['labels']} Labels */
 /** @typedef {{ spans: string, name: string, values: string[], keys: string[] }} Operand One metrics function, with its arguments */
 
 /** By name: the label, and the stage in which `FIELD` stands for the measured field. @type {Record<string, [label: string, stage: string]>} */
@@ -20,10 +22,12 @@ export const MEASURES = {
   least: ['Minimum', 'min_over_time(FIELD)'],
   most: ['Maximum', 'max_over_time(FIELD)'],
   sum: ['Sum', 'sum_over_time(FIELD)'],
+  distinct: ['Distinct values', 'count_distinct_over_time(FIELD)'],
   heatmap: ['Heatmap', 'histogram_over_time(FIELD)'],
   differences: ['Differences of failures', `compare({ ${FAILURE} })`],
 };
 
+const FAILED_FIELD = 'span:failed';
 const FUNCTION = /^(rate|compare|\w+_over_time)$/;
 
 /** Whether the answer of a query is numbers over time and not traces. @param {string} query */
@@ -74,10 +78,51 @@ export function chartOf(query) {
   return charts.find((chart) => meaningOf(chartQuery(chart)) === meaningOf(query));
 }
 
-/** The spans of one series. Of a quotient, they are those of its dividend. @param {Operand} operand @param {import('../core/metrics.js').Series['labels']} labels */
-export function spansOfSeries({ spans, keys }, labels) {
+/** The choices with another measure. Distinct values are those of ids and names, so they keep no field of the other measures. @param {Chart} chart @param {string} measure @returns {Chart} */
+export function withMeasure(chart, measure) {
+  if (measure === 'distinct' && isDuration(chart.field)) return { ...chart, measure, field: 'trace:id' };
+  return { ...chart, measure, field: chart.measure === 'distinct' && measure !== 'distinct' ? 'duration' : chart.field };
+}
+
+/** The value of each key in a series, by the field that names it. @param {string[]} keys @param {Labels} labels @returns {[field: string, value: any][]} */
+export function valuesOf(keys, labels) {
   const named = Object.keys(labels).filter((name) => name !== 'p' && !name.startsWith('__'));
   // The node may spell a key otherwise than the query does, and leaves out one without a value.
-  const conditions = named.length === keys.length ? named.map((name) => labelIs(name, labels[name])) : keys.map((key) => labelIs(key, labels[key]));
-  return conditions.reduce(inSameSpan, spans);
+  return (named.length === keys.length ? named : keys).map((name) => [name, labels[name]]);
 }
+
+/**
+ * The spans of one series. Of a quotient, they are those of its dividend. A measure of an attribute counts only the spans that have it.
+ * @param {Operand} operand
+ * @param {Labels} labels
+ * @param {{ labels: Labels }[]} [all] All series of the answer
+ */
+export function spansOfSeries({ spans, name, values: [field], keys }, labels, all = []) {
+  const conditions = valuesOf(keys, labels).map(([key, value]) => labelAmong(key, value, all.map((one) => one.labels[key])));
+  const mayLack = name.endsWith('_over_time') && field !== undefined && tokens(field).length === 1 && OPTIONAL.test(field);
+  return [...conditions, ...(mayLack ? [`${field} != nil`] : [])].reduce(inSameSpan, spans);
+}
+
+/**
+ * The shares of failures, from counts that are also grouped by `span:failed`. The quotient in TraceQL has no value without a failure, so a
+ * healthy series would look like one without spans.
+ * @template {import('../core/metrics.js').Measured} M
+ * @param {M} counts @param {string[]} keys @returns {M}
+ */
+export function failureShares(counts, keys) {
+  /** @param {Labels} labels */
+  const ownLabels = (labels) => Object.fromEntries(Object.entries(labels).filter(([key]) => key !== FAILED_FIELD || keys.includes(key)));
+  const groups = Map.groupBy(counts.series, ({ labels }) => identityOf({ labels: ownLabels(labels) }));
+  /** @param {number} failed @param {number} all */
+  const share = (failed, all) => (all > 0 ? failed / all : undefined);
+  const series = Array.from(groups.values(), (own) => {
+    const failed = own.filter(({ labels }) => String(labels[FAILED_FIELD]) === 'true');
+    const failures = sum(failed, counts.ends.length);
+    const points = sum(own, counts.ends.length).map((all, at) => share(failures[at], all));
+    return { labels: ownLabels(own[0].labels), value: share(total(failed), total(own)), points };
+  });
+  return { ...counts, series };
+}
+
+/** The counts from which `failureShares` computes a chart of failures. @param {Chart} chart */
+export const failureCounts = (chart) => chartQuery({ ...chart, measure: 'count', keys: [...new Set([...chart.keys, FAILED_FIELD])] });

@@ -7,12 +7,15 @@ import { msOf } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { SERVICE } from '../core/metrics.js';
 import { FAILURE, FAILURE_REASON } from '../core/requests.js';
+import { RUNNING } from '../core/running.js';
 import { literal } from '../core/traceql.js';
 import { textOf } from '../trace/spans.js';
 import { cellOf, csv, resultKey } from './columns.js';
 
 /** The ids of one search, whose URL has to pass proxies. */
 const IDS_MAX = 100;
+/** The running spans of one trace that are marked. */
+const RUNNING_MAX = 20;
 
 /**
  * A trace, or one of its matching spans.
@@ -28,6 +31,7 @@ const IDS_MAX = 100;
  * @property {string} [span] The id of the longest match
  * @property {MatchedSpan[]} matched The longest first
  * @property {number} matches All of them, also those that were not returned
+ * @property {string[]} [running] The ids of the trace's spans that have no end yet
  * @property {Found} [trace] Only a span has it
  */
 
@@ -90,7 +94,7 @@ export async function searchAmong(traces, queryFor, params) {
     const end = Math.floor(maxOf(some.map(({ startMs, seconds }) => startMs / 1000 + Math.min(seconds, 60)))) + 1;
     const q = queryFor(`trace:id =~ ${literal(some.map(({ id }) => id.padStart(32, '0')).join('|'))}`);
     /** @type {{ traces?: any[] }} */
-    const answer = await fetchJson('/api/search', { q, limit: some.length, ...(params ?? { spss: 1, start, end }) });
+    const answer = await fetchJson('/api/search', { q, limit: some.length, spss: 1, ...(!params?.since && { start, end }), ...params });
     for (const trace of (answer.traces ?? []).map(foundOf)) found.set(trace.id, trace);
   }
   return found;
@@ -109,6 +113,12 @@ export async function nameByTopmost(traces) {
 export async function countFailures(traces) {
   const failed = await searchAmong(traces, (ids) => `{ ${ids} && ${FAILURE} }`);
   for (const trace of traces) trace.errors = failed.get(trace.id)?.matches ?? 0;
+}
+
+/** Notes the spans that are still running, whose durations are only their times so far. @param {Found[]} traces */
+export async function markRunning(traces) {
+  const found = await searchAmong(traces, (ids) => `{ ${ids} && ${RUNNING} }`, { spss: RUNNING_MAX });
+  for (const trace of traces) trace.running = found.get(trace.id)?.matched.map(({ spanID }) => spanID);
 }
 
 /** Has the browser save the rows. @param {Found[]} rows @param {string[]} [columns] Only rows of spans have them */

@@ -1,20 +1,29 @@
 /**
- * The plot of a search: start time on the x axis, duration on a logarithmic y axis. Grey cells are all matches, dots single
- * traces. Drag chooses a window and a range of durations at once.
+ * The plot of a search, and the heatmap: start time on the x axis, and a duration or another number on a logarithmic y axis. Cells
+ * count all matches, and dots are single traces. A drag zooms the time, and a tall one also chooses a range of values.
  */
 
+/** @import { Place } from '../components/plot.js' */
+import { linearScale, logScale, plot, trackPointer } from '../components/plot.js';
 import { svg } from '../core/dom.js';
 import { clock, counted, inSeconds, moment } from '../core/format.js';
-import { ordered, plot, trackPointer } from '../components/plot.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { sum } from '../core/metrics.js';
 
 /** @typedef {{ id: string, startMs: number, seconds: number, errors?: number, span?: string }} Dot A trace; of exemplars `errors` is unknown */
 
-/** @typedef {{ fromMs: number, toMs: number, low: number, high: number, count: number }} Cell Durations in seconds */
+/** @typedef {{ fromMs: number, toMs: number, low: number, high: number, count: number }} Cell Durations are in seconds */
 
 /** Hit radius of a dot, in pixels. */
 const NEAR = 8;
+/** A drag that ends within this part of the height from an edge leaves that side unbounded. */
+const EDGE = 0.02;
+/** Shorter durations are drawn at the bottom. */
+const SECONDS_MIN = 1e-6;
+const TICKS_MAX = 9;
+
+/** A bucket ends at a power of two, or holds only 0. @param {number} high @param {(value: number) => string} format */
+export const bucketText = (high, format) => (high > 0 ? `${format(high / 2)} – ${format(high)}` : '0');
 
 /** The cells of `histogram_over_time`, whose buckets are named by their upper bounds. @param {import('../core/metrics.js').Measured} measured @param {number} stepMs */
 export function cellsOf({ series, ends }, stepMs) {
@@ -26,43 +35,46 @@ export function cellsOf({ series, ends }, stepMs) {
 }
 
 /**
- * @param {(fromMs: number, toMs: number, low: number, high: number) => void} drag durations in seconds; 0 and infinity where they have no bound
- * @param {(dot: Dot) => void} click
- * @param {(cell: Cell) => void} [clickCell] Makes it a heatmap, whose cells tell their counts
+ * @param {object} options
+ * @param {(fromMs: number, toMs: number, low: number, high: number) => void} options.drag The values are 0 and infinity where they have no bound
+ * @param {(dot: Dot) => void} [options.clickDot]
+ * @param {(cell: Cell) => void} [options.clickCell] Makes it a heatmap, whose cells tell their counts
+ * @param {(value: number) => string} [options.format]
  * @returns {{ element: HTMLElement, show: (dots: Dot[], cells: Cell[], edges: [fromMs: number, toMs: number]) => void }}
  */
-export function scatterPlot(drag, click, clickCell) {
+export function scatterPlot({ drag, clickDot, clickCell, format = inSeconds }) {
   /** @type {Dot[]} */
   let all = [];
   /** @type {Cell[]} */
   let drawnCells = [];
-  let [from, to, low, high] = [0, 1, 0.001, 1];
+  /** A logarithmic scale has no place for 0, so its cells are drawn up to this value, below all others. */
+  let zeroTop = 1;
+  /** @param {Cell} cell */
+  const extentOf = ({ low, high }) => (high > 0 ? { low, high } : { low: zeroTop / 2, high: zeroTop });
+  let times = linearScale([0, 1]);
+  let values = logScale(0.001, 1);
 
-  /** @param {number} ms */
-  const xOf = (ms) => (ms - from) / (to - from);
-  /** @param {number} seconds */
-  const yOf = (seconds) => 1 - Math.log(Math.max(seconds, low) / low) / Math.log(high / low);
-  /** @param {number} x */
-  const msAt = (x) => from + x * (to - from);
-  /** @param {number} y */
-  const secondsAt = (y) => low * (high / low) ** (1 - y);
-  /** A drag to the edge leaves that side unbounded. @type {(a: number, b: number) => [number, number]} */
-  const range = (a, b) => {
-    const [top, bottom] = ordered(a, b);
-    return [bottom > 0.98 ? 0 : secondsAt(bottom), top < 0.02 ? Infinity : secondsAt(top)];
-  };
+  /** @param {Place} from @param {Place} to @returns {Parameters<typeof drag>} */
+  const boundsOf = ([left, top], [right, bottom]) => [
+    times.valueAt(left),
+    times.valueAt(right),
+    bottom > 1 - EDGE ? 0 : values.valueAt(bottom),
+    top < EDGE ? Infinity : values.valueAt(top),
+  ];
 
-  const { element, area, draw } = plot({ role: 'img', 'aria-label': 'Durations over time. The list below says the same.' });
+  const { element, area, draw } = plot({ role: 'img', 'aria-label': `${format === inSeconds ? 'Durations' : 'Values'} over time. The list below says the same.` });
   element.classList.add(clickCell ? 'heatmap' : 'dots');
 
-  /** @param {import('../components/plot.js').Place} place */
-  const cellAt = ([x, y]) =>
-    clickCell && drawnCells.find((cell) => cell.fromMs <= msAt(x) && msAt(x) <= cell.toMs && cell.low < secondsAt(y) && secondsAt(y) <= cell.high);
+  /** @param {Place} place */
+  function cellAt([x, y]) {
+    const [ms, value] = [times.valueAt(x), values.valueAt(y)];
+    return clickCell && drawnCells.find((cell) => cell.fromMs <= ms && ms <= cell.toMs && extentOf(cell).low < value && value <= extentOf(cell).high);
+  }
 
-  /** @param {import('../components/plot.js').Place} place */
+  /** @param {Place} place */
   function near([x, y]) {
     /** @param {Dot} dot */
-    const distance = (dot) => Math.hypot((xOf(dot.startMs) - x) * area.clientWidth, (yOf(dot.seconds) - y) * area.clientHeight);
+    const distance = (dot) => Math.hypot((times.partOf(dot.startMs) - x) * area.clientWidth, (values.partOf(dot.seconds) - y) * area.clientHeight);
     const nearest = all.reduce(
       (/** @type {Dot | undefined} */ best, dot) => (best && distance(best) <= distance(dot) ? best : dot),
       undefined,
@@ -73,21 +85,21 @@ export function scatterPlot(drag, click, clickCell) {
   trackPointer(
     area,
     {
-      say(at, pressed) {
-        const dot = pressed ? undefined : near(at);
-        const cell = pressed ? undefined : cellAt(at);
+      say(at, selected) {
+        if (selected) {
+          const [fromMs, toMs, low, high] = boundsOf(...selected);
+          const range = low > 0 || high < Infinity ? `  ${format(low)} – ${high < Infinity ? format(high) : '…'}` : '';
+          return `${clock(fromMs)} – ${clock(toMs)}${range}`;
+        }
+        const [dot, cell] = [near(at), cellAt(at)];
         area.style.cursor = dot || cell ? 'pointer' : '';
-        if (cell) return `${clock(cell.fromMs)}  ${inSeconds(cell.low)} – ${inSeconds(cell.high)}  ${counted(cell.count, 'span')}`;
-        if (dot) return `${moment(dot.startMs)}  ${inSeconds(dot.seconds)}`;
-        if (!pressed) return `${clock(msAt(at[0]))}  ${inSeconds(secondsAt(at[1]))}`;
-        const [least, most] = range(pressed[1], at[1]);
-        const window = ordered(pressed[0], at[0]).map((x) => clock(msAt(x)));
-        return `${window.join(' – ')}  ${inSeconds(least)} – ${inSeconds(most) || '…'}`;
+        if (cell) return `${clock(cell.fromMs)}  ${bucketText(cell.high, format)}  ${counted(cell.count, 'span')}`;
+        return dot ? `${moment(dot.startMs)}  ${format(dot.seconds)}` : `${clock(times.valueAt(at[0]))}  ${format(values.valueAt(at[1]))}`;
       },
-      drag: (a, b) => drag(msAt(a[0]), msAt(b[0]), ...range(a[1], b[1])),
+      drag: (from, to) => drag(...boundsOf(from, to)),
       click(at) {
         const [dot, cell] = [near(at), cellAt(at)];
-        if (dot) click(dot);
+        if (dot) clickDot?.(dot);
         else if (cell) clickCell?.(cell);
       },
     },
@@ -96,19 +108,23 @@ export function scatterPlot(drag, click, clickCell) {
 
   return {
     element,
-    show(dots, cells, edges) {
-      [all, drawnCells, [from, to]] = [dots, cells, edges];
-      const seconds = [...dots.map((dot) => dot.seconds), ...cells.flatMap((cell) => [cell.low * 1.01, cell.high])];
-      low = 10 ** Math.floor(Math.log10(Math.max(1e-6, minOf([...seconds, 1])) * 1.0001));
-      high = maxOf([...seconds, low * 10]) * 1.2;
+    show(dots, allCells, edges) {
+      // The node's first step may end where the range begins.
+      const cells = allCells.filter(({ toMs }) => toMs > edges[0]);
+      zeroTop = minOf([1, ...cells.filter(({ high }) => high > 0).map(({ low }) => low)]) / 2;
+      const drawn = [...dots.map((dot) => dot.seconds), ...cells.map(extentOf).flatMap((cell) => [cell.low * 1.01, cell.high])];
+      const least = format === inSeconds ? Math.max(SECONDS_MIN, minOf([...drawn, 1])) : minOf(drawn.length > 0 ? drawn : [1]);
+      const low = 10 ** Math.floor(Math.log10(least * 1.0001));
+      const high = maxOf([...drawn, low * 10]) * 1.2;
+      [all, drawnCells, times, values] = [dots, cells, linearScale(edges), logScale(low, high)];
       const most = maxOf(cells.map(({ count }) => count));
-      /** @param {number} seconds */
-      const y = (seconds) => (yOf(seconds) * 100).toFixed(1);
+      /** @param {number} value */
+      const y = (value) => (values.partOf(value) * 100).toFixed(1);
       /** @param {number} ms */
-      const x = (ms) => (Math.max(0, Math.min(1, xOf(ms))) * 1000).toFixed(1);
+      const x = (ms) => (Math.max(0, Math.min(1, times.partOf(ms))) * 1000).toFixed(1);
       const grey = cells.map((cell) =>
         svg('path.cell', {
-          d: `M${x(cell.fromMs)} ${y(cell.high)}H${x(cell.toMs)}V${y(cell.low)}H${x(cell.fromMs)}z`,
+          d: `M${x(cell.fromMs)} ${y(extentOf(cell).high)}H${x(cell.toMs)}V${y(extentOf(cell).low)}H${x(cell.fromMs)}z`,
           opacity: 0.1 + ((clickCell ? 0.9 : 0.3) * Math.log1p(cell.count)) / Math.log1p(most),
         }),
       );
@@ -118,8 +134,10 @@ export function scatterPlot(drag, click, clickCell) {
         return svg(`path.line.dot.${name}`, { d: some.map((dot) => `M${x(dot.startMs)} ${y(dot.seconds)}h0`).join('') });
       });
       const ticks = [];
-      for (let tick = low; tick < high; tick *= 10) ticks.push({ at: yOf(tick), text: inSeconds(tick) });
-      draw([...grey, ...points], from, to, ticks);
+      const factor = 10 ** Math.ceil(Math.log10(high / low) / TICKS_MAX);
+      for (let tick = low; tick < high; tick *= factor) ticks.push({ at: values.partOf(tick), text: format(tick) });
+      const zero = clickCell && cells.some((cell) => cell.high === 0) && values.partOf(zeroTop / Math.SQRT2);
+      draw([...grey, ...points], ...edges, zero ? [...ticks.filter(({ at }) => at < values.partOf(1.9 * zeroTop)), { at: zero, text: '0' }] : ticks);
     },
   };
 }

@@ -8,6 +8,7 @@ import { changesLine, loadFindings } from '../components/changes.js';
 import { serviceLabel } from '../components/colour.js';
 import { attempt, errorView, partialNotice } from '../components/error_view.js';
 import { showScanned, withProgress } from '../components/panel.js';
+import { zoomTo } from '../components/plot.js';
 import { keepFresh } from '../components/refresh.js';
 import { virtualList } from '../components/virtual_list.js';
 import { hasRoot, rethrowAbort } from '../core/api_client.js';
@@ -23,36 +24,33 @@ import { allowed, fitted, rangeNote } from '../core/time_range.js';
 import {
   asSubstring,
   atLeast,
-  durationLiteral,
   durationsOf,
   FAILED,
   marksSpans,
-  onlyFilter,
   queryOf,
   seeksWords,
   serviceIs,
   soughtText,
   typedOf,
-  withFilter,
-  withoutFilters,
   withoutHints,
 } from '../core/traceql.js';
-import { between, edges, go, href, read } from '../core/url_state.js';
+import { edges, go, href, read } from '../core/url_state.js';
 import { currentVisit } from '../core/visit.js';
 import { textOf } from '../trace/spans.js';
 import { showBreakdown } from './breakdown.js';
-import { firstChart } from './builder.js';
+import { chartOfList } from './builder.js';
 import { chooseColumns } from './column_chooser.js';
 import { cellOf, picksSpans, resultKey, splitColumns, withColumns } from './columns.js';
 import { showDifferences } from './differences.js';
 import { chips, facets, matchesText } from './facets.js';
-import { asOneSpan, chipsOf, inSameSpan, inSameTrace, namesSpans } from './filters.js';
+import { chipsOf, hasOnlyOutcomes, inSameSpan, inSameTrace, modelOf, namesSpans, ownFilter, withoutConditions, withRange } from './filters.js';
+import { unitHint } from './hints.js';
 import { Listing, SPANS_MAX } from './listing.js';
 import { matchPlot } from './match_plot.js';
 import { matchedValues, runningSpan } from './matched.js';
 import { isMetrics } from './metrics_query.js';
 import { noMatch } from './no_match.js';
-import { countFailures, download, nameByTopmost } from './results.js';
+import { countFailures, download, markRunning, nameByTopmost } from './results.js';
 import { showSeries } from './series.js';
 
 /** Spans of each trace from which the column "Matched" is filled. */
@@ -72,6 +70,9 @@ let chosen = '';
 
 /** @param {Found} row */
 const rowId = ({ id, span, trace }) => (trace ? id + span : id);
+
+/** Whether a span, or any span of a trace, has no end yet. @param {Found} row */
+const runs = ({ running = [], span = '', trace }) => (trace ? running.includes(span) : running.length > 0);
 
 /** Why a span has failed, or nothing. @param {Found} row */
 const failureOf = ({ matched }) => textOf(matched[0].attributes, FAILURE_REASON);
@@ -104,10 +105,9 @@ const spanOrders = (columns) => ({
 export function open(root, state, context) {
   const typed = queryOf(state.q ?? '');
   const { query, columns } = isMetrics(typed) ? { query: typed, columns: [] } : splitColumns(withoutHints(typed));
-  const conditions = onlyFilter(query);
-  const running = conditions?.filter((part) => /^span:running\s*=\s*true$/.test(part)) ?? [];
+  const running = modelOf(query)?.own.filter((part) => /^span:running\s*=\s*true$/.test(part)) ?? [];
   const isRunning = running.length > 0;
-  const sought = soughtText(query);
+  const sought = soughtText(ownFilter(query));
   /** Whether the last column shows the matched spans instead of the services. */
   const showsMatches = isRunning || sought !== undefined;
   const listsSpans = state.list ? state.list === 'spans' : columns.length > 0 || (!showsMatches && picksSpans(query));
@@ -158,6 +158,8 @@ export function open(root, state, context) {
   const ask = (q, changes) => go({ ...read(), q: withColumns(q, columns), ...changes });
   /** @param {string} condition */
   const filterTraces = (condition) => ask(inSameTrace(query, condition), { list: 'traces' });
+  /** Failed or slow spans are narrowed to those of the service. After any other condition, the service may be anywhere in the trace. @param {string} service */
+  const filterService = (service) => (query !== '{ }' && hasOnlyOutcomes(query) ? ask(inSameSpan(query, serviceIs(service))) : filterTraces(serviceIs(service)));
   // A query with several filters cannot mark spans within one trace, so its matched span is selected instead.
   /** @param {{ id: string, span?: string }} one */
   const addressOf = ({ id, span }) => ({
@@ -166,16 +168,13 @@ export function open(root, state, context) {
     span: marksSpans(query) && !showsMatches && !listsSpans ? null : span,
   });
 
-  const plot = matchPlot(
-    query,
-    (fromMs, toMs, low, high) => {
-      let q = withoutFilters(query, (conditions ?? []).filter((part) => part.startsWith('trace:duration')));
-      if (low > 0) q = withFilter(q, `trace:duration >= ${durationLiteral(low)}`);
-      if (high < Infinity) q = withFilter(q, `trace:duration <= ${durationLiteral(high)}`);
-      ask(q, between(fromMs, toMs));
+  const plot = matchPlot(query, {
+    drag(fromMs, toMs, low, high) {
+      const narrowed = withRange(query, 'trace:duration', low, high);
+      zoomTo(fromMs, toMs, narrowed === query ? {} : { q: withColumns(narrowed, columns) });
     },
-    (dot) => go(addressOf(dot)),
-  );
+    clickDot: (dot) => go(addressOf(dot)),
+  });
   const heads = Object.entries(orders).map(([key, [text]]) => [
     key,
     showsMatches && key === 'services' ? 'Matched' : button(text, () => sortBy(key), { class: 'link', title: text }),
@@ -201,7 +200,7 @@ export function open(root, state, context) {
   /** @type {HTMLSelectElement} */
   const services = el(
     'select',
-    { 'aria-label': 'Only with a span of this service', onchange: () => filterTraces(serviceIs(services.value)) },
+    { 'aria-label': 'Only with a span of this service', onchange: () => filterService(services.value) },
     el('option', 'Service'),
   );
   const panel = el('aside.details.panel', { hidden: true });
@@ -220,13 +219,13 @@ export function open(root, state, context) {
     else if (namesSpans(query)) ask(inSameSpan(query, FAILURE));
     else filterTraces(FAILURE);
   }
-  const chosenFilters = chips(query, ask);
+  const chosenFilters = [chips(query, ask), unitHint(withColumns(query, columns))];
   const matches = el('span.matches');
   const sidebar = el('aside.facets', { 'aria-label': 'Facets' });
   const tools = el(
     'div.tools',
     button('Errors', toggleErrors, { 'aria-pressed': !!failure }),
-    button('Running', () => ask(isRunning ? withoutFilters(query, running) : withFilter(query, RUNNING), { sort: null }), { 'aria-pressed': isRunning }),
+    button('Running', () => ask(isRunning ? withoutConditions(query, (part) => running.includes(part)) : inSameSpan(query, RUNNING), { sort: null }), { 'aria-pressed': isRunning }),
     button('Slower than p95', () =>
       attempt(problems, async () => {
         const { spans, field } = durationsOf(query);
@@ -247,10 +246,9 @@ export function open(root, state, context) {
     'div.tools',
     el(
       'div.choice',
-      // Of several filters, a list of spans would show those that meet any.
-      button('Spans', () => (asOneSpan(query) === query ? go({ ...read(), list: 'spans' }) : ask(asOneSpan(query), { list: 'spans' })), { 'aria-pressed': listsSpans }),
+      button('Spans', () => go({ ...read(), list: 'spans' }), { 'aria-pressed': listsSpans }),
       button('Traces', () => go({ ...read(), list: 'traces' }), { 'aria-pressed': !listsSpans }),
-      button('Chart', () => go(scope.addressOf({ q: firstChart(query) })), { 'aria-pressed': false }),
+      button('Chart', () => go(scope.addressOf({ q: chartOfList(query, read().chart) })), { 'aria-pressed': false }),
     ),
     button('Columns', () =>
       chooseColumns(columns, { q: query, ...allowed(range).params }, (fields) => go({ ...read(), q: withColumns(query, fields), list: 'spans' })),
@@ -354,7 +352,7 @@ export function open(root, state, context) {
       onchange: () => tick(trace.id),
     }),
     moment(trace.startMs),
-    el('a', { tabindex: -1, href: href(addressOf(trace)) }, labelOf(trace)),
+    [runs(trace) && el('span.badge.running', { title: 'It has no end yet. Its duration is the time so far.' }, 'running'), el('a', { tabindex: -1, href: href(addressOf(trace)) }, labelOf(trace))],
     [el('span', inSeconds(trace.seconds)), el('span.bar', { style: { width: `${(50 * trace.seconds) / longest}%` } })],
     ...(listsSpans
       ? spanCells(trace)
@@ -402,7 +400,7 @@ export function open(root, state, context) {
     const options = names.map((name) => el('option', { value: name }, name.slice(0, 80)));
     // An open list of options would close.
     if (options.length + 1 !== services.length) replace(services, el('option', { value: '' }, 'Service'), options);
-    await Promise.all([nameByTopmost(added), !listsSpans && countFailures(added)]).catch(rethrowAbort);
+    await Promise.all([nameByTopmost(added), !listsSpans && countFailures(added), !isRunning && markRunning(added)]).catch(rethrowAbort);
     draw();
   }
 

@@ -1,6 +1,7 @@
 /** The callers of a service, and its dependencies. */
 
 /** @import { Counts } from '../core/counts.js' */
+import { namespaceName } from '../components/colour.js';
 import { panel } from '../components/panel.js';
 import { pagedTable } from '../components/tables.js';
 import { loadCounts } from '../core/counts.js';
@@ -36,7 +37,7 @@ export function neighboursPanel(id, scopeOf, onCalls) {
       // The page of a name covers all its namespaces.
       const hasTwins = new Set(near.map((call) => call[own])).size > 1;
       const rows = near.map((call) => () => [
-        [endLabel(scope, call, other), hasTwins && el('span.soft', ` ${own} ${serviceAt(call[own]).namespace || '(no namespace)'}`)],
+        [endLabel(scope, call, other), hasTwins && el('span.soft', ` ${own} ${namespaceName(serviceAt(call[own]).namespace ?? '')}`)],
         ...callCells(call),
       ]);
       show(rows, { Name: '', ...callColumns(near) });

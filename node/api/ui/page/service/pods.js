@@ -2,6 +2,7 @@
 
 /** @import { Mark } from '../components/line_chart.js' */
 /** @import { Row } from '../core/counts.js' */
+import { namespaceName } from '../components/colour.js';
 import { sparkline } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
 import { countCell, failures, pagedTable } from '../components/tables.js';
@@ -9,25 +10,8 @@ import { endsOf, loadCounts, ratesOf, stepsIn, together } from '../core/counts.j
 import { el } from '../core/dom.js';
 import { clock, inSeconds } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
-import { requestsOf, shortIds, unhealthyFirst } from '../core/requests.js';
-import { equals, escapeRegex, literal, withFilter } from '../core/traceql.js';
-import { releaseOf, rollouts, sum } from './rollouts.js';
-
-const POD = ['resource.k8s.pod.name', 'resource.host.name', 'resource.service.instance.id'];
-const RELEASE = ['resource.service.version', 'resource.container.image.tag'];
-
-/** @param {string[]} fields @param {string} value */
-const anyEquals = (fields, value) => `(${fields.map((field) => equals(field, value)).join(' || ')})`;
-
-/** The condition on the spans of a row's pod. @param {Row} row */
-export const podIs = ({ pod }) => anyEquals(POD, pod);
-
-/** The same for its release. @param {Row} row */
-export function releaseIs(row) {
-  if (row.release) return anyEquals(RELEASE, row.release);
-  const pattern = literal(`.*-${escapeRegex(releaseOf(row))}-.*`);
-  return `(${POD.map((field) => `${field} =~ ${pattern}`).join(' || ')})`;
-}
+import { shortIds, unhealthyFirst } from '../core/requests.js';
+import { rollouts, sum } from './rollouts.js';
 
 /**
  * @param {() => Promise<import('../core/scope.js').Scope>} scopeOf
@@ -46,13 +30,13 @@ export function podsPanel(scopeOf, mark) {
     const startOf = (at) => (start + at * step) * 1000;
     mark(rollouts(rows).map(({ release, at }) => ({ ms: startOf(at), text: release })));
 
-    /** @param {(row: Row) => string} key @param {(row: Row) => string} conditionOf */
-    function groups(key, conditionOf) {
+    /** @param {(row: Row) => string} key @param {(row: Row) => string | undefined} filterOf */
+    function groups(key, filterOf) {
       const all = Array.from(Map.groupBy(rows, (row) => JSON.stringify([key(row), row.namespace])).values(), (own) => {
         const id = idOf(own[0]);
         const narrowed = scope.narrowed(id);
-        const q = withFilter(requestsOf(narrowed.spans, own[0]), conditionOf(own[0]));
-        const label = [key(own[0]), id.namespace && el('span.soft', ` ${id.namespace}`)];
+        const q = `{ ${filterOf(own[0])} }`;
+        const label = [key(own[0]), id.namespace !== undefined && el('span.soft', ` ${namespaceName(id.namespace)}`)];
         return { name: key(own[0]), label, id: narrowed.id, own, points: sum(own), q, share: together(own) };
       });
       return all.filter(({ name }) => name);
@@ -65,16 +49,16 @@ export function podsPanel(scopeOf, mark) {
       el('time', points[0] > 0 ? 'from the start' : clock(startOf(points.findIndex(Boolean)))),
       el('time', clock(endsOf(counts, points)[points.findLastIndex(Boolean)] ?? startOf(0))),
     ];
-    const byPod = groups(({ pod }) => pod, podIs);
+    const byPod = groups(({ pod }) => pod, ({ podFilter }) => podFilter);
     pods.show(
       unhealthyFirst(byPod, ({ share }) => [share.failed, share.count]).map((pod) => () => [
         el('a.cut', { href: scope.searchLink(pod.q), title: pod.name }, pod.label),
-        [...new Set(pod.own.map(releaseOf))].join(', ') || '–',
+        [...new Set(pod.own.map(({ release }) => release))].join(', ') || '–',
         inSeconds(maxOf(pod.own.map(({ p95 }) => p95))),
         ...cells(pod),
       ]),
     );
-    const newestFirst = groups(releaseOf, releaseIs).sort((a, b) => b.points.findIndex(Boolean) - a.points.findIndex(Boolean));
+    const newestFirst = groups(({ release }) => release, ({ releaseFilter }) => releaseFilter).sort((a, b) => b.points.findIndex(Boolean) - a.points.findIndex(Boolean));
     releases.show(
       newestFirst.map((one) => () => [
         el(

@@ -7,9 +7,6 @@ import { totalOf } from '../core/metrics.js';
 /** A release is new, or back, if at its later share it would have served this many requests while it served none. */
 const [NEW_MIN, BACK_MIN] = [5, 20];
 
-/** The version, else the hash of the pod's template. @param {Row} row */
-export const releaseOf = ({ pod, release }) => release || (/-([a-z\d]{8,10})-[a-z\d]{5}$/.exec(pod)?.[1] ?? '');
-
 /** @param {Row[]} rows */
 export const sum = (rows) => (rows[0]?.counts ?? []).map((_, at) => rows.reduce((all, { counts }) => all + counts[at], 0));
 
@@ -21,7 +18,7 @@ export function rollouts(rows) {
   const all = sum(rows);
   /** @param {number[]} points @param {number} from @param {number} to */
   const between = (points, from, to) => totalOf({ points: points.slice(from, to) });
-  return Array.from(Map.groupBy(rows, releaseOf)).flatMap(([release, own]) => {
+  return Array.from(Map.groupBy(rows, ({ release }) => release)).flatMap(([release, own]) => {
     const points = sum(own);
     const end = points.findLastIndex(Boolean) + 1;
     const active = points.flatMap((point, at) => (point > 0 ? at : []));
@@ -44,22 +41,25 @@ export function rollouts(rows) {
 export function rolloutsIn({ rows, start, step }) {
   const all = rollouts(rows).map(({ release, at }) => ({
     release,
-    pods: rows.filter((row) => releaseOf(row) === release).map(({ pod }) => pod),
+    pods: rows.filter((row) => row.release === release).map(({ pod }) => pod),
     start: start + at * step,
     end: start + (at + 1) * step,
   }));
   return all.sort((a, b) => b.start - a.start);
 }
 
+/** Whether a name is the release, or the pod-template hash of one of the pods. @param {string} name @param {string} release @param {string[]} pods */
+const isNamed = (name, release, pods) => release === name || pods.some((pod) => pod.includes(`-${name}-`));
+
 /** The first of these with a version or a pod-template hash; without a name, the first of all. Pure. @param {Rollout[]} all @param {string} [name] */
-export const rolloutOf = (all, name) => all.find(({ release, pods }) => !name || release === name || pods.some((pod) => pod.includes(`-${name}-`)));
+export const rolloutOf = (all, name) => all.find(({ release, pods }) => !name || isNamed(name, release, pods));
 
 /** A rollout shows only against the requests before it. */
 const LEAD_SECONDS = 3600;
 
 /**
  * The rollouts of a window, and the latest of one release. A second query finds the minute of that one, since a long window has steps
- * of hours.
+ * of hours. `hasRun`: the release has served requests in the window.
  * @param {import('../core/scope.js').Scope} scope @param {string} [name]
  */
 export async function findRollout(scope, name) {
@@ -68,9 +68,10 @@ export async function findRollout(scope, name) {
   const counts = await loadCounts('pod', scope, { steps: stepsIn(scope.window) });
   const all = rolloutsIn(counts);
   const rough = rolloutOf(all, name);
-  if (rough) return { all, rollout: rolloutOf(await byMinute(rough.start - LEAD_SECONDS, rough.end), name) ?? rough };
+  const hasRun = !!name && counts.rows.some(({ release, pod }) => isNamed(name, release, [pod]));
+  if (rough) return { all, hasRun, rollout: rolloutOf(await byMinute(rough.start - LEAD_SECONDS, rough.end), name) ?? rough };
   // The service's first step has no time before it, and so hides the rollouts within it.
   const first = counts.start + counts.step * sum(counts.rows).findIndex(Boolean);
   const early = counts.rows.length > 1 ? await byMinute(first, first + counts.step) : [];
-  return { all: [...all, ...early], rollout: rolloutOf(early, name) };
+  return { all: [...all, ...early], hasRun, rollout: rolloutOf(early, name) };
 }

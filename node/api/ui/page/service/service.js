@@ -1,10 +1,10 @@
 /** A service's page: its charts with releases, endpoints, errors, callers and callees, statements, pods, and traces. */
 
 import { changesPanel } from '../components/changes.js';
-import { serviceLabel } from '../components/colour.js';
+import { namespaceName, serviceTitle } from '../components/colour.js';
 import { externalLinks } from '../components/external_links.js';
 import { panel } from '../components/panel.js';
-import { loadCounts, rowStepsIn } from '../core/counts.js';
+import { loadCounts, rowStepsIn, spansOf } from '../core/counts.js';
 import { el, set } from '../core/dom.js';
 import { requestsOf } from '../core/requests.js';
 import { Scope } from '../core/scope.js';
@@ -28,13 +28,12 @@ export function open(root, state, context) {
   const changes = changesPanel(scope);
   const charts = chartsPanel('service', scope, async () => {
     const counts = await screen.counts.load();
-    const filter = requestsOf(spans, counts.rows[0]);
-    set(groupBy, { href: scope.searchLink(filter, { panel: 'breakdown' }) });
-    return { counts, requests: { curves: 'all', filter } };
+    if (counts.all) set(groupBy, { href: scope.searchLink(spansOf(counts.all), { panel: 'breakdown' }) });
+    return { counts };
   });
 
   const table = requestsTable('Endpoint', (own, name) =>
-    el('a.cut', { href: scope.link({ ...id, ...own, endpoint: name }), title: name }, name || '(no name)', own.namespace && el('span.soft', ` ${own.namespace}`)),
+    el('a.cut', { href: scope.link({ ...id, ...own, endpoint: name }), title: name }, name || '(no name)', own.namespace !== undefined && el('span.soft', ` ${namespaceName(own.namespace)}`)),
   );
   const endpoints = panel('', table.content, async () => {
     const asked = await screen.counts.scope();
@@ -49,7 +48,7 @@ export function open(root, state, context) {
   const errors = errorsPanel('Errors', screen.counts.scope, true);
   const head = el(
     'div.trace-head',
-    el('h1', serviceLabel(id.service, id.namespace)),
+    el('h1', serviceTitle(id)),
     el('a', { href: scope.searchLink(spans) }, 'Traces'),
     groupBy,
     el('a', { href: scope.link({ map: '', ...id }) }, 'Service map'),

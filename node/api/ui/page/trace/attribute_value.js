@@ -3,6 +3,7 @@
  */
 
 /** @import { AnyValue, KeyValue } from './spans.js' */
+import { idOf } from '../core/format.js';
 import { indentedJson } from '../core/json.js';
 import { attribute, equals, isQueryable, literal, scalarOf } from '../core/traceql.js';
 
@@ -17,7 +18,7 @@ const SQL_PARTS =
   /('[^']*'|"[^"]*"|\x60[^\x60]*\x60)|(?<!\s|\b(?:left|right|inner|outer|full|cross|delete))\s+(?=(?:from|where|group by|having|order by|limit|values|set|returning|union|on conflict|(?:(?:left|right|inner|outer|full|cross) ){0,2}join)\b)/gi;
 
 /**
- * The value as it was sent: a string is itself, lists and maps are JSON.
+ * The value as it was sent: a string is itself, lists and maps are JSON, and bytes are hexadecimal, as queries find them.
  * @param {AnyValue | undefined} value
  * @returns {string}
  */
@@ -34,7 +35,7 @@ export function toPlain(value = {}) {
   const { arrayValue, kvlistValue } = value;
   if (arrayValue) return (arrayValue.values ?? []).map((each) => toPlain(each));
   if (kvlistValue) return Object.fromEntries((kvlistValue.values ?? []).map(({ key = '', value }) => [key, toPlain(value)]));
-  const plain = value.stringValue ?? value.bytesValue ?? value.boolValue ?? value.intValue ?? value.doubleValue ?? '';
+  const plain = value.stringValue ?? (value.bytesValue && idOf(value.bytesValue)) ?? value.boolValue ?? value.intValue ?? value.doubleValue ?? '';
   return typeof plain === 'number' ? String(plain) : plain;
 }
 
@@ -63,7 +64,7 @@ export function attributesContain(attributes, text) {
 
 /**
  * An attribute as a condition of TraceQL, with the type that it was sent with: `span.http.status = 200`. Undefined for
- * values that cannot be compared: lists, maps, bytes and very long texts; and for a key that no query can name.
+ * values that cannot be compared: lists, maps and very long texts; and for a key that no query can name.
  * @param {'span' | 'resource' | 'event' | 'link' | 'instrumentation'} scope
  * @param {KeyValue} attribute
  * @param {'=' | '!='} [operator]

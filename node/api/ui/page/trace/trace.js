@@ -57,6 +57,11 @@ export function open(root, state, context) {
           return;
         }
         const isLast = tries === TRIES_MAX;
+        if (tries === 1) {
+          replace(root, el('p.absent', 'Looking for this id among values and spans…'));
+          // A value has an index, and a span id takes a scan.
+          if ((await openAsValue(state.trace ?? '', asValue)) || (await openAsSpanId(state.trace ?? ''))) return;
+        }
         replace(
           root,
           el(
@@ -69,9 +74,7 @@ export function open(root, state, context) {
             isLast ? button('Ask again', load) : el('p.soft', 'It is asked for again every 2 seconds.'),
           ),
         );
-        // A value has an index, and a span id takes a scan.
-        if (tries === 1 && (await openAsValue(state.trace ?? '', asValue))) return;
-        if (isLast || (tries === 1 && (await openAsSpanId(state.trace ?? '')))) return;
+        if (isLast) return;
         await pause(TRY_AGAIN_MS);
       }
     });
@@ -130,15 +133,17 @@ function offerMentions(id, root) {
 }
 
 /**
- * Digits that name no trace may be an order number. Returns whether their search was opened; for a long id that is no UUID it is
- * only offered, because the trace may still arrive.
+ * Digits that name no trace may be an order number. Returns whether their search was opened; it is only offered if the attribute
+ * says that the id is of a trace or a span, which may still arrive.
  * @param {string} id
  * @param {HTMLElement} offer
  */
 async function openAsValue(id, offer) {
   const q = idAsValue(id);
   const { traces = [] } = await fetchJson('/api/search', { q, limit: 1, spss: 1, since: `${settings.search_range_max_seconds}s` });
-  const isOpened = traces.length > 0 && (id.length < ID_DIGITS_MIN || /^\w{12}[1-8]\w{3}[89ab]\w{15}$/.test(id));
+  /** @type {import('./spans.js').KeyValue[]} */
+  const holders = traces[0]?.spanSet?.spans?.[0]?.attributes ?? [];
+  const isOpened = traces.length > 0 && (id.length < ID_DIGITS_MIN || !holders.some(({ key = '' }) => /trace|span|b3/i.test(key)));
   const search = { q, since: null };
   if (isOpened) go(search, { push: false });
   else replace(offer, el('a', { href: href(search) }, traces.length > 0 ? 'Other traces have it as a value' : 'Search for it as a value'));

@@ -58,6 +58,12 @@ const RULE_ADVICE = {
   ],
 };
 
+/** A window of whole hours or days that reaches this far back, with room for the time until a click. Pure. @param {number} ageMs */
+export function windowCovering(ageMs) {
+  const hours = Math.ceil(Math.max(0, ageMs) / 3_600_000 + 0.25);
+  return hours <= 48 ? `${hours}h` : `${Math.ceil(hours / 24)}d`;
+}
+
 /** A period to the hour or the minute. @param {number} seconds */
 const period = (seconds) => inSeconds(seconds < 60 ? Math.round(seconds) : Math.round(seconds / 60) * 60);
 
@@ -65,7 +71,7 @@ const period = (seconds) => inSeconds(seconds < 60 ? Math.round(seconds) : Math.
 function card(scope, label, bytes, note, { points, ends }, budget) {
   /** @param {number} from @param {number} to */
   const search = (from, to) => from < Date.now() && go(scope.searchOf('{ }', between(from, to)));
-  const { element, show } = lineChart(label, size, search, search);
+  const { element, show } = lineChart(label, size, search, { zoomsInPlace: true });
   const limit = budget ? [{ name: 'budget', points: points.map(() => budget), class: 'p99' }] : [];
   show([{ name: 'stored', points, class: 'accent' }, ...limit], ends.length > 1 ? ends : []);
   return el('section.card', el('h2', `${label} `, el('strong', size(bytes))), element, el('p.soft', note));
@@ -215,10 +221,11 @@ export function open(root, state, context) {
   keepFresh(problems, async () => {
     const report = await fetchJson('/api/usage');
     const tenants = Object.entries(report.tenants);
-    /** @param {string} name */
-    const scopeOf = (name) => new Scope(state).narrowed({}, { tenant: state.tenant && name });
+    /** The figures are of all stored spans, so their links cover as much time. @param {string} name @param {{ oldestUnixMs?: number }} usage */
+    const scopeOf = (name, { oldestUnixMs = report.nowUnixMs }) =>
+      new Scope({ usage: '', tenant: state.tenant && name, since: windowCovering(report.nowUnixMs - oldestUnixMs) });
     replace(notices, partialNotice(...(report.missing ?? [])));
-    replace(content, tenants.map(([name, usage]) => tenantView(name, usage, report, scopeOf(name))));
+    replace(content, tenants.map(([name, usage]) => tenantView(name, usage, report, scopeOf(name, usage))));
     return tenants.some(([, usage]) => usage.history) ? COSTLY_MS : WAIT_MS;
   });
 }

@@ -32,7 +32,8 @@ const hasBothSides = ({ old, minutes, requests }) => old !== '' && (minutes === 
  * window's end. The first release of all has no rollout, and is the old side for those after it.
  * @param {Scope} scope
  * @param {{ old?: string, new?: string, ago?: string }} chosen
- * @returns {Promise<{ answer: Comparison, rollout?: Rollout, rollouts: Rollout[] }>}
+ * @returns {Promise<{ answer: Comparison, rollout?: Rollout, rollouts: Rollout[], swapped?: { old: string, new?: string } }>}
+ *   `swapped`: the sides that were compared, if the chosen new one is the oldest release
  */
 export async function compareVersions(scope, chosen) {
   const { window } = scope;
@@ -44,9 +45,11 @@ export async function compareVersions(scope, chosen) {
   if (inWindow && hasBothSides(inWindow) && !isOldest(inWindow)) return { answer: inWindow, rollouts: [] };
 
   const end = edges(window)[1] / 1000;
-  const { all, rollout } = await findRollout(scope.between({ start: end - Math.max(window.seconds, SOUGHT_SECONDS), end }), chosen.new);
+  const { all, hasRun, rollout } = await findRollout(scope.between({ start: end - Math.max(window.seconds, SOUGHT_SECONDS), end }), chosen.new);
   if (rollout) return { answer: await compareIn(windowAround(rollout, settings.metrics_range_max_seconds)), rollout, rollouts: all };
   const answer = inWindow ?? (await compareIn(allowed(window)));
-  const hasSuccessor = isOldest(answer) || (chosen.new && !chosen.old && !chosen.ago && answer.versions.length > 0 && all.length > 0 && !hasBothSides(answer));
-  return hasSuccessor ? compareVersions(scope, { old: chosen.new, new: all.at(-1)?.release }) : { answer, rollouts: all };
+  const hasSuccessor = isOldest(answer) || (hasRun && !chosen.old && !chosen.ago && all.length > 0 && !hasBothSides(answer));
+  if (!chosen.new || !hasSuccessor) return { answer, rollouts: all };
+  const swapped = { old: chosen.new, new: all.at(-1)?.release };
+  return { ...(await compareVersions(scope, swapped)), swapped };
 }

@@ -1,13 +1,14 @@
 /** Two versions of a service: the node's verdict, each finding with an example request of both, and a table of operations. */
 
 /** @import { Comparison, Finding, Totals } from '../core/comparison.js' */
-import { colourOf, serviceLabel } from '../components/colour.js';
+import { colourOf, namespaceName, serviceLabel } from '../components/colour.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { indented } from '../components/virtual_list.js';
 import { fetchTrace } from '../core/api_client.js';
 import { inMillis, outOf } from '../core/comparison.js';
 import { loadCounts } from '../core/counts.js';
 import { el, replace, table } from '../core/dom.js';
+import { environmentName, NO_ENVIRONMENT } from '../core/environment.js';
 import { clock, count, counted, duration, percent, short } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
 import { Scope } from '../core/scope.js';
@@ -33,7 +34,7 @@ const COLUMNS = [
 /** A name may run in several namespaces and environments, each of which has releases of its own. @param {Scope} scope */
 async function deploymentsOf(scope) {
   const { rows, environments } = await loadCounts('service', scope);
-  const names = scope.state.env ? [] : environments.filter(Boolean);
+  const names = scope.state.env ? [] : environments.map((name) => name || NO_ENVIRONMENT).sort((a, b) => Number(a === NO_ENVIRONMENT) - Number(b === NO_ENVIRONMENT));
   const places = names.length > 1 ? names.map((env) => scope.narrowed({}, { env })) : [scope];
   const listed = await Promise.all(places.map(async (place) => ({ place, own: place === scope ? rows : (await loadCounts('service', place)).rows })));
   const all = listed.flatMap(({ place, own }) => own.map(({ namespace }) => (rows.length > 1 ? place.narrowed({ namespace }) : place)));
@@ -60,19 +61,23 @@ export function open(root, state, context) {
 const choosing = (scope, changes) => scope.addressOf({ ...read(), namespace: scope.id.namespace, env: scope.state.env, ...changes });
 
 /** @param {Scope} scope @param {Awaited<ReturnType<typeof compareVersions>>} compared */
-function comparisonView(scope, { answer, rollout, rollouts }) {
+function comparisonView(scope, { answer, rollout, rollouts, swapped }) {
   const { result, findings, operations, minutes } = answer;
   const { service, namespace } = scope.id;
   const { ago } = read();
+  const { env } = scope.state;
+  const sides = swapped ?? { old: read().old, new: read().new };
+  const deployment = [namespace !== undefined && namespaceName(namespace), env && environmentName(env)].filter(Boolean).join(' ');
   const otherBaseline = el('a', { href: href(choosing(scope, { ago: ago ? null : '1d' })) }, ago ? 'Compare with the old pods' : 'Compare with the day before (ago=1d)');
   return [
     el(
       'div.trace-head',
-      el('h1', el('a', { href: scope.link(scope.id) }, serviceLabel(service, [namespace, scope.state.env].filter(Boolean).join(' ') || undefined))),
+      el('h1', el('a', { href: scope.link(scope.id) }, serviceLabel(service, deployment || undefined))),
       el(`b.verdict.${{ fail: 'error', inconclusive: 'warning' }[result.verdict] ?? ''}`, result.verdict.toUpperCase()),
       answer.old && answer.new && el('span', `${answer.new} against ${answer.old}, after ${counted(minutes, 'minute')}`),
-      answer.versions.length > 1 && [chooser(scope, 'old', answer, []), chooser(scope, 'new', answer, rollouts)],
+      answer.versions.length > 1 && [chooser(scope, 'old', sides, answer, []), chooser(scope, 'new', sides, answer, rollouts)],
     ),
+    swapped && el('p.partial', `The sides were swapped: ${answer.old || swapped.old} is the oldest release, so it is the old side here. The verdict is about ${answer.new || 'its successor'}.`),
     result.message !== findings[0]?.message && el('p', result.message),
     (ago || /\bago\b/.test(result.message)) && el('p', otherBaseline),
     el(
@@ -83,22 +88,27 @@ function comparisonView(scope, { answer, rollout, rollouts }) {
     ),
     partialNotice(...answer.missing),
     el('ul.findings', findings.map((finding, at) => item(finding, answer, at === 0))),
-    operations.length > 0 && [el('h2', 'Operations, old → new'), operationsTable(operations)],
+    operations.length > 0 && [el('h2', 'Operations, old → new'), operationsTable(answer)],
   ];
 }
 
-/** @param {Scope} scope @param {'old' | 'new'} side @param {Comparison} comparison @param {{ release: string }[]} rollouts Those of other times are offered too */
-function chooser(scope, side, { versions }, rollouts) {
-  const others = new Set(rollouts.map(({ release }) => release).filter((release) => versions.every(({ name }) => name !== release)));
+/**
+ * @param {Scope} scope @param {'old' | 'new'} side @param {{ old?: string, new?: string }} sides Those that were compared
+ * @param {Comparison} comparison @param {{ release: string }[]} rollouts Those of other times are offered too
+ */
+function chooser(scope, side, sides, { versions }, rollouts) {
+  const chosen = sides[side] ?? '';
+  const releases = [...rollouts.map(({ release }) => release), chosen];
+  const others = new Set(releases.filter((release) => release && versions.every(({ id, name }) => name !== release && id !== release)));
   /** @type {HTMLSelectElement} */
   const select = el(
     'select',
-    { onchange: () => go(choosing(scope, { [side]: select.value || null })) },
+    { onchange: () => go(choosing(scope, { ...sides, [side]: select.value || null })) },
     el('option', { value: '' }, side === 'new' ? 'the newest' : 'all others'),
     versions.map(({ id, name, pods }) =>
-      el('option', { value: id, selected: [id, name].includes(read()[side] ?? '') }, `${name}, ${counted(pods, 'pod')}`),
+      el('option', { value: id, selected: [id, name].includes(chosen) }, `${name}, ${counted(pods, 'pod')}`),
     ),
-    Array.from(others, (value) => el('option', { value }, value)),
+    Array.from(others, (value) => el('option', { value, selected: value === chosen }, value)),
   );
   return el('label', `${side} `, select);
 }
@@ -158,10 +168,17 @@ async function examples(finding, names) {
   });
 }
 
-/** @param {Comparison['operations']} operations */
-function operationsTable(operations) {
+/** Says that an operation fails the rollout, or why it was not compared. @param {Comparison['operations'][0]} one @param {Finding[]} findings */
+function operationNote(one, findings) {
+  const failing = findings.find(({ fails, operation, caller }) => fails && operation === one.operation && (!caller || caller === one.caller));
+  if (failing && one.new) return el('span.badge.error', { title: failing.message }, 'Fails the rollout');
+  return !one.compared && el('span.soft', one.old && one.new ? ' (too few to compare)' : ` (only ${one.old ? 'old' : 'new'})`);
+}
+
+/** @param {Comparison} comparison */
+function operationsTable({ operations, findings }) {
   const rows = operations.map((one) => [
-    [one.operation, !one.compared && el('span.soft', one.old && one.new ? ' (too few to compare)' : ` (only ${one.old ? 'old' : 'new'})`)],
+    [one.operation, operationNote(one, findings)],
     one.caller || '–',
     ...COLUMNS.map(([, field, format]) => [one.old, one.new].map((side) => (side ? format(side[field]) : '–')).join(' → ')),
   ]);

@@ -55,16 +55,17 @@ impl Extraction<'_> {
             for (at, spans) in firsts.iter().zip(&members.spans) {
                 let row = tree[*at].row;
                 let parent = self.sender(&tree, *at);
+                let long_name = self.long_name_at(row)?;
                 let resource = |row: u32| self.resources[row as usize];
                 let key = (
-                    self.classified.verdict(row).operation.text,
+                    (self.classified.verdict(row).operation.text, long_name.clone()),
                     resource(row),
                     parent.map(|parent| resource(parent.row)),
                 );
                 let operation = *operations.entry(key).or_insert_with(|| {
                     let operation = Operation {
                         service: self.pod(row).1.service.clone(),
-                        name: self.operation_at(row),
+                        name: long_name.unwrap_or_else(|| self.operation_at(row)),
                         caller: parent.map_or_else(String::new, |parent| self.pod(parent.row).1.service.clone()),
                         environment: self.pod(row).1.environment.clone(),
                     };

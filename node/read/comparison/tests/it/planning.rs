@@ -100,5 +100,5 @@ fn sides_can_be_named() {
         assert!(planned.contains(expected), "{new}: {planned}");
     }
     let earlier = plan("cart//// 3600 0", |question| question.ago = Some(7200 * SECOND));
-    assert!(earlier.starts_with("(unnamed) against itself 2h"), "{earlier}");
+    assert!(earlier.starts_with("(unnamed) against itself 2h earlier"), "{earlier}");
 }

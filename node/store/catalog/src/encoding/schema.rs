@@ -84,6 +84,7 @@ pub(super) struct Block {
     #[prost(fixed64, optional, tag = "25")] pub(super) arrived_unix_nanos: Option<u64>,
     #[prost(uint64, optional, tag = "26")] pub(super) settled: Option<u64>,
     #[prost(bytes, optional, tag = "27")] pub(super) seam_holders: Option<Vec<u8>>,
+    #[prost(bytes, optional, tag = "28")] pub(super) spread: Option<Vec<u8>>,
 }
 
 /// Erased traces have a `rule`, and thinned ones the fields after it.

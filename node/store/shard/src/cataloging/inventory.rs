@@ -105,16 +105,10 @@ impl SizedBlock {
         covered.map_or(self.record.min_unix_nanos, |(start, _)| *start)
     }
 
-    /// The bytes between two times, if the spans are spread evenly over the times that the block covers.
+    /// The bytes of the spans between two times.
     pub(crate) fn bytes_within(&self, from: u64, to: u64) -> f64 {
-        let whole = [(self.record.min_unix_nanos, self.record.max_unix_nanos)];
-        let intervals = Some(self.record.extent.times.intervals()).filter(|intervals| !intervals.is_empty());
-        let (mut inside, mut all) = (0.0, 0.0);
-        for (start, last) in intervals.unwrap_or(&whole) {
-            let end = last.saturating_add(1);
-            inside += end.min(to).saturating_sub(from.max(*start)) as f64;
-            all += end.saturating_sub(*start) as f64;
-        }
-        self.bytes as f64 * inside / f64::max(all, 1.0)
+        let times = self.record.times();
+        let [before_start, before_end] = [from, to].map(|time| self.record.extent.spread.share_before(time, &times));
+        self.bytes as f64 * (before_end - before_start).max(0.0)
     }
 }

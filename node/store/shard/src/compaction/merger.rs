@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use block::{Block, BlockSummary, Clustering, MERGE_READS_IN_FLIGHT, Merge, MergeOptions, Separated, Separation};
-use catalog::{BlockExtent, BlockRecord, CatalogView, Command, ObjectId, ObjectRecord, Settlement};
+use catalog::{BlockExtent, BlockRecord, CatalogView, Command, ObjectId, ObjectRecord, Settlement, Spread};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::{BlockId, TimeCoverage, TraceId};
@@ -420,6 +420,9 @@ impl Merger {
         };
         let later = extent.times.intervals().iter().filter(|(_, end)| from <= *end);
         extent.times = later.map(|(start, end)| (from.max(*start), *end)).collect();
+        if role == Role::Seam {
+            extent.spread = Spread::default();
+        }
         shared.add(section.split_traces.iter().copied(), &TimeCoverage::default());
         let mut record = record_of_section(
             &section,

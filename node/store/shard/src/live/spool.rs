@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use block::{BlockStats, BlockSummary, BlockWriter, RangeReader, Schema};
 use bytes::Bytes;
-use catalog::{BlockExtent, LogRange, ObjectId};
+use catalog::{BlockExtent, LogRange, ObjectId, Spread};
 use counts::TenantRules;
 use futures::future::BoxFuture;
 use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId};
@@ -49,6 +49,7 @@ pub struct SectionTraces {
     pub long: Vec<TraceId>,
     /// The times that the spans cover, for pruning by window.
     pub times: TimeCoverage,
+    spread: Spread,
     /// The times near which other parts of the traces are searched.
     pub joined_times: TimeCoverage,
     /// The smallest and the largest placement hash.
@@ -68,7 +69,9 @@ impl SectionTraces {
         }
         let hash = |id| tenant.placement_hash(id);
         let hashes = ids.iter().map(hash).min().zip(ids.iter().map(hash).max());
+        let starts = Vec::from_iter(tables.iter().map(|table| table.start_unix_nanos()));
         Self {
+            spread: Spread::of_spans(&starts, &times),
             ids: ids.into(),
             long: tables.iter().flat_map(|table| table.long_traces()).collect(),
             times,
@@ -81,6 +84,7 @@ impl SectionTraces {
     pub fn extent(&self) -> BlockExtent {
         BlockExtent {
             times: self.times.clone(),
+            spread: self.spread.clone(),
             hashes: self.hashes,
             ..BlockExtent::default()
         }

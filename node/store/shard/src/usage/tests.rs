@@ -134,6 +134,18 @@ async fn growth_levels_off_by_retention_thinning_and_budgets() {
 }
 
 #[tokio::test]
+async fn old_spans_that_were_merged_with_new_ones_do_not_lower_the_growth() {
+    let fixture = Fixture::new();
+    let steady = records(&fixture, "shop", (START - HOUR / 4, START), 1_000_000);
+    let old = records(&fixture, "shop", (START - 4 * HOUR, START - 3 * HOUR), 10_000);
+    let mut merged = records(&fixture, "shop", (START - 4 * HOUR, START), 1_010_000);
+    merged.1[0].extent = BlockExtent::merged([&old.1[0], &steady.1[0]]);
+    fixture.commit(merged).await.unwrap();
+    let growth = report_of(&fixture, "{}").tenants["shop"].totals.growth_bytes_per_day;
+    assert_near(growth, 96_000_000, 5);
+}
+
+#[tokio::test]
 async fn one_old_span_does_not_lower_the_growth() {
     let fixture = Fixture::new();
     let mut steady = records(&fixture, "shop", (START - HOUR, START), 1_000_000);

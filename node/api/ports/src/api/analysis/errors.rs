@@ -39,13 +39,15 @@ impl Api {
             counted,
             selection,
             statuses,
+            text,
         } = parse_errors(params, &self.rules(&caller))?;
         let tables = self.error_tables(&caller, counted).await?;
         let selection = selection.unwrap_or(Selection::OriginInTrace);
         off_runtime(move || {
             let limit = tables.counted.limit;
-            let listing =
-                tables.read(|window, history| error_groups::list(window, history, &selection, &statuses, limit));
+            let listing = tables.read(|window, history| {
+                error_groups::list(window, history, &selection, &statuses, text.as_deref(), limit)
+            });
             tables.encode(&listing)
         })
         .await?

@@ -109,6 +109,11 @@ const ERRORS: &[(&str, bool, &str)] = &[
         false,
         "new, regressed, ongoing or unknown, or several with commas",
     ),
+    (
+        "text",
+        false,
+        "Only the groups with these words, or of this error message",
+    ),
     ("since", false, "A time before now, such as 24h"),
     START,
     END,

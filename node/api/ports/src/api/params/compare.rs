@@ -150,7 +150,7 @@ fn question(
         new: selector("new", "")?,
         window,
         ago: params.duration_nanos("ago")?.filter(|ago| *ago > 0),
-        environment: params.get("env").map(str::to_owned),
+        environment: params.environment().map(str::to_owned),
         only_running: canary.is_some(),
         namespace: params
             .get("namespace")

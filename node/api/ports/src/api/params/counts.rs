@@ -19,6 +19,8 @@ const DEFAULT_THRESHOLDS: &str = "500ms";
 const DURATIONS_MAX: usize = 8;
 
 const LIMIT_MAX: u32 = 1_000;
+/// The text that filters error groups is compared with each of them.
+const TEXT_BYTES_MAX: usize = 4_096;
 /// The parameters of [`Counted`].
 const COUNTED: [&str; 13] = [
     "service",
@@ -62,6 +64,7 @@ pub(crate) struct ErrorsParams {
     /// `None` if the request names none.
     pub(crate) selection: Option<Selection>,
     pub(crate) statuses: Vec<Status>,
+    pub(crate) text: Option<String>,
 }
 
 pub(crate) fn parse_counts(params: &Params, rules: &Rules<'_>) -> Result<CountsParams, ApiError> {
@@ -110,7 +113,7 @@ pub(crate) fn parse_counts(params: &Params, rules: &Rules<'_>) -> Result<CountsP
 }
 
 pub(crate) fn parse_errors(params: &Params, rules: &Rules<'_>) -> Result<ErrorsParams, ApiError> {
-    super::compare::refuse_unknown(params, &[&["origin", "status"], &COUNTED[..]].concat())?;
+    super::compare::refuse_unknown(params, &[&["origin", "status", "text"], &COUNTED[..]].concat())?;
     let counted = parse_counted(params, rules, Breakdown::Errors)?;
     let selection = match (params.get("origin"), &counted.operation, &counted.peer) {
         (None, None, None) => None,
@@ -129,10 +132,17 @@ pub(crate) fn parse_errors(params: &Params, rules: &Rules<'_>) -> Result<ErrorsP
         Some(words) => words.split(',').map(status).collect::<Result<_, _>>()?,
         None => Status::ALL.into(),
     };
+    let text = params.get("text");
+    if text.is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
+        return Err(refuse(format!(
+            "invalid text: it may have {TEXT_BYTES_MAX} bytes at most"
+        )));
+    }
     Ok(ErrorsParams {
         counted,
         selection,
         statuses,
+        text: text.map(str::to_owned),
     })
 }
 
@@ -148,7 +158,7 @@ fn parse_counted(params: &Params, rules: &Rules<'_>, breakdown: Breakdown) -> Re
         breakdowns: vec![breakdown],
         service: params.get_even_if_empty("service").map(str::to_owned),
         peers: peer.as_ref().map(|peer| vec![peer.name.clone()]),
-        environment: params.get("env").map(str::to_owned),
+        environment: params.environment().map(str::to_owned),
         scanning: match params.get("prefer") {
             None | Some("precision") => Scanning::Usual,
             Some("summaries") => Scanning::Sparing,
@@ -236,7 +246,7 @@ pub(crate) fn parse_request_gauges(params: &Params, rules: &Rules<'_>) -> Result
     let plan = Plan {
         breakdowns: vec![breakdown],
         service: params.get("service").map(str::to_owned),
-        environment: params.get("env").map(str::to_owned),
+        environment: params.environment().map(str::to_owned),
         ..Plan::everything()
     };
     let latest = |nanos: u64| {

@@ -30,7 +30,7 @@ pub(crate) fn parse_incidents(params: &Params, now_unix_nanos: u64) -> Result<Se
         id: params.get("id").map(str::to_owned),
         start: start / SECOND,
         end: end / SECOND,
-        environment: params.get("env").map(str::to_owned),
+        environment: params.environment().map(str::to_owned),
         service,
         namespace,
         with_pending,

@@ -14,7 +14,7 @@ pub(crate) fn parse_survey(subject: Subject, params: &Params, rules: &Rules<'_>)
     let service = params.get("service").and_then(service_is);
     let operation = params.get("operation").and_then(operation_is);
     let is_named = service.is_some() || operation.is_some();
-    let environment = params.get("env").map(|name| resource_condition(&ENVIRONMENT, name));
+    let environment = params.environment().map(|name| resource_condition(&ENVIRONMENT, name));
     let is_narrowed = is_named || environment.is_some();
     let named = all_of([service, operation, environment]);
     let text = match (params.get("q"), &subject) {

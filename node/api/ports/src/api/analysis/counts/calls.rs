@@ -2,18 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use comparison::conditions::{all_of, any_of, equals, may_be};
+use comparison::conditions::{all_of, any_of, equals, first_is, may_be};
+use counts::definitions::ENVIRONMENT;
 use counts::{Callees, Key, Peer, Service, Table, Tally, Text, peer_label};
 use error_groups::PeerChoice;
 use serde_json::json;
 
 use super::rows::{Writer, number};
-use super::services::{Chosen, Namespaces, in_any_environment};
+use super::services::{Chosen, Namespaces, in_any_environment, name_is};
 
 /// Keeps a filter short enough for a URL, if a service's unanswered calls went to many addresses. Further ones are found by their type.
 const ALTERNATIVES_MAX: usize = 20;
 /// With more addresses it is as quick to add up all calls.
 const PEERS_MAX: usize = 100;
+const OUTGOING_CALL: &str = r#"span:role = "call" && span:peerType != "consumes""#;
 
 /// The calls of one edge.
 #[derive(Default)]
@@ -24,10 +26,32 @@ struct Edge<'a> {
     lacks_client_spans: bool,
     /// The failed weight of the unanswered address that has the most.
     unanswered: Option<(u64, &'a Key)>,
+    /// The calls whose counted span lies outside of the chosen environment.
+    crossing: BTreeSet<Crossing>,
+}
+
+/// How a call belongs to the chosen environment, although its counted span does not.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Crossing {
+    /// The caller has no environment, and a span of the chosen one has answered.
+    Answered,
+    /// The caller has no environment, and its calls to this address were not answered.
+    Unanswered(String),
+    /// The caller is in the environment but has no client span, so the callee's span stands for the call.
+    WithoutClientSpan,
 }
 
 impl<'a> Edge<'a> {
-    fn add(&mut self, call: &'a Key, tally: &Tally) {
+    fn add(&mut self, call: &'a Key, tally: &Tally, chosen: Chosen<'_>) {
+        let is_caller_outside = !chosen.has_environment(&call.service);
+        self.crossing.extend(match &call.other {
+            Some(callee) if call.peer == Peer::Service => {
+                (!chosen.has_environment(callee)).then_some(Crossing::WithoutClientSpan)
+            }
+            Some(_) if call.peer != Peer::Consumed => is_caller_outside.then_some(Crossing::Answered),
+            _ => (is_caller_outside && self.crossing.len() < ALTERNATIVES_MAX)
+                .then(|| Crossing::Unanswered(call_is(call))),
+        });
         match &call.other {
             Some(_) if call.peer == Peer::Service => self.lacks_client_spans = true,
             Some(callee) if call.peer != Peer::Consumed => {
@@ -63,6 +87,47 @@ impl<'a> Edge<'a> {
         }
         any_of(sides)
     }
+
+    /// A search for the calls that includes the environment. `None` if the filter and a condition on the environment find them all.
+    fn query(&self, edge: &Key, namespaces: &Namespaces<'_>, environment: &str) -> Option<String> {
+        let callee = edge.other.as_ref().filter(|_| !self.crossing.is_empty())?;
+        let inside = first_is(&ENVIRONMENT, environment);
+        // Counts by environment keep only the callers that are in it or have none, so a cheap test tells them apart.
+        let outside =
+            all_of(ENVIRONMENT.map(|key| Some(format!("!({})", equals(&format!("resource.{key}"), environment)))));
+        let [of_caller, of_callee] = [&edge.service, callee].map(|service| namespaces.condition(service));
+        let mut searches = vec![format!("{{ {} && {inside} }}", self.filter(edge, namespaces))];
+        let mut addresses = Vec::new();
+        for crossing in &self.crossing {
+            match crossing {
+                Crossing::Answered => {
+                    let call = peer_is(Peer::Service.word(), callee.name());
+                    searches.push(format!("({{ {of_callee} && {inside} }} < {{ {of_caller} && {call} }})"));
+                }
+                Crossing::WithoutClientSpan => {
+                    let call = peer_is("caller", edge.service.name());
+                    searches.push(format!("({{ {of_caller} && {inside} }} > {{ {of_callee} && {call} }})"));
+                }
+                Crossing::Unanswered(address) => addresses.push(address.clone()),
+            }
+        }
+        if !addresses.is_empty() {
+            searches.push(format!("{{ {of_caller} && {outside} && {} }}", any_of(addresses)));
+        }
+        Some(searches.join(" || "))
+    }
+}
+
+/// The condition on the calls of all edges to one peer. Naming the callers lets a scan skip the traces of other services.
+fn calls_to(peer: &PeerChoice, edges: &BTreeMap<Key, Edge<'_>>) -> String {
+    let callers = BTreeSet::from_iter(edges.keys().map(|edge| name_is(edge.service.name())));
+    let addresses = BTreeSet::from_iter(edges.values().flat_map(|edge| edge.peers.iter().cloned()));
+    let if_few = |conditions: BTreeSet<String>| {
+        (1..=ALTERNATIVES_MAX)
+            .contains(&conditions.len())
+            .then(|| any_of(conditions))
+    };
+    all_of([if_few(callers), if_few(addresses).or_else(|| Some(peer.condition()))])
 }
 
 fn type_is(peer_type: &str) -> String {
@@ -153,12 +218,21 @@ impl Writer {
                     .add(&series.total());
             }
         }
+        let namespaces = Namespaces::of(table);
+        let mut all = Tally::default();
+        sent.values().for_each(|tally| all.add(tally));
+        self.head["allCallers"] = json!({
+            "count": number(all.weight),
+            "failed": number(all.failed_weight),
+            "filter": all_of([namespaces.of_chosen(chosen), Some(OUTGOING_CALL.to_owned())]),
+        });
         let callers = sent.iter().map(|(service, tally)| {
             json!({
                 "service": service.name(),
                 "namespace": service.namespace(),
                 "count": number(tally.weight),
                 "failed": number(tally.failed_weight),
+                "filter": format!("{} && {OUTGOING_CALL}", namespaces.condition(service)),
             })
         });
         self.head["callers"] = callers.collect();
@@ -182,18 +256,24 @@ impl Writer {
         let mut edges = BTreeMap::<Key, Edge<'_>>::new();
         for series in table.series() {
             if let Some(edge) = edge_of(series.key) {
-                edges.entry(edge).or_default().add(series.key, &series.total());
+                edges.entry(edge).or_default().add(series.key, &series.total(), chosen);
             }
         }
         let namespaces = Namespaces::of(table);
         let rows = table.regroup(edge_of);
-        if peer.is_some() {
-            self.head["all"] = self.curves(&rows.regroup(|_| Some(Key::default())));
+        if let Some(peer) = peer {
+            self.head["all"] = self.curves(&rows.regroup(|_| Some(Key::default())), calls_to(peer, &edges));
         }
         self.write_rows(&rows, |edge, row| {
             row["type"] = edge.peer.word().into();
             row["peer"] = edge.other.as_ref().map_or(&*edge.name, Service::name).into();
             row["filter"] = edges[edge].filter(edge, &namespaces).into();
+            if let Some(query) = chosen
+                .environment
+                .and_then(|name| edges[edge].query(edge, &namespaces, name))
+            {
+                row["query"] = query.into();
+            }
             if edge.peer == Peer::Database {
                 row["system"] = json!(*edge.detail);
             }

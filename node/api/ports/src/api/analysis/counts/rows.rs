@@ -64,12 +64,13 @@ impl Writer {
         (total.weight, row)
     }
 
-    /// The numbers of a table's only series, each also by step.
-    pub(super) fn curves(&self, table: &Table) -> Value {
+    /// The numbers of a table's only series, each also by step, and the `filter` that finds its spans.
+    pub(super) fn curves(&self, table: &Table, filter: String) -> Value {
         let Some(series) = table.series().next() else {
             return Value::Null;
         };
         let (_, mut row) = self.numbers(series);
+        row["filter"] = filter.into();
         row["failures"] = self.by_step(series, &0.into(), |tally| number(tally.failed_weight));
         for (name, quantile) in &QUANTILES[..3] {
             row[format!("{name}s")] = self.by_step(series, &Value::Null, |tally| seconds(tally, *quantile));

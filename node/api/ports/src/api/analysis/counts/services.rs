@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use comparison::conditions::{SERVICE, any_of, equals, is_unnamed};
+use comparison::conditions::{SERVICE, equals, first_is, is_unnamed};
 use counts::definitions::NAMESPACE;
 use counts::{Key, Service, Table};
 
@@ -72,14 +72,15 @@ impl<'a> Namespaces<'a> {
         if !is_shared {
             return named;
         }
-        let [first, second] = NAMESPACE.map(|key| format!("resource.{key}"));
-        let in_namespace = match service.namespace() {
-            "" => format!("{} && {}", is_unnamed(&first), is_unnamed(&second)),
-            own => any_of([
-                equals(&first, own),
-                format!("{} && {}", is_unnamed(&first), equals(&second, own)),
-            ]),
-        };
-        format!("{named} && {in_namespace}")
+        format!("{named} && {}", first_is(&NAMESPACE, service.namespace()))
+    }
+
+    /// A condition on the spans of the chosen service; `None` if the request names none.
+    pub(super) fn of_chosen(&self, chosen: Chosen<'_>) -> Option<String> {
+        match (chosen.name, chosen.namespace) {
+            (Some(name), Some(namespace)) => Some(self.condition(&Service::new("", namespace, name))),
+            (Some(name), None) => Some(name_is(name)),
+            (None, namespace) => namespace.map(|namespace| first_is(&NAMESPACE, namespace)),
+        }
     }
 }
