@@ -571,7 +571,8 @@ spec:
                                   nullable: true
                                   type: object
                                   x-kubernetes-validations:
-                                  - message: 'an entry has no value: set one, or remove the key'
+                                  - message: 'an entry has no value: set one, or remove
+                                      the key'
                                     rule: self.all(key, type(self[key]) == string)
                                 issuer:
                                   description: 'The issuer: a name in the cluster''s
@@ -594,7 +595,8 @@ spec:
                               - issuer
                               type: object
                               x-kubernetes-validations:
-                              - message: 'claims or subject has no value: set one, or remove the key'
+                              - message: 'claims or subject has no value: set one,
+                                  or remove the key'
                                 rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
                                   has(self.subject)].filter(isSet, isSet))
                             name:
@@ -628,7 +630,8 @@ spec:
                               nullable: true
                               type: object
                               x-kubernetes-validations:
-                              - message: 'an entry has no value: set one, or remove the key'
+                              - message: 'an entry has no value: set one, or remove
+                                  the key'
                                 rule: self.all(key, type(self[key]) == string)
                             roles:
                               description: 'Its permissions. Required. Change: live.'
@@ -639,8 +642,9 @@ spec:
                                 - Read
                                 - Metrics
                                 - Admin
+                                - Save
                                 type: string
-                              maxItems: 4
+                              maxItems: 5
                               minItems: 1
                               type: array
                             spans:
@@ -674,8 +678,8 @@ spec:
                           - roles
                           type: object
                           x-kubernetes-validations:
-                          - message: 'hide or resource or spans has no value: set one, or remove
-                              the key'
+                          - message: 'hide or resource or spans has no value: set
+                              one, or remove the key'
                             rule: size(dyn(self)) == size([has(self.certificate),
                               has(self.hide), has(self.jwt), has(self.name), has(self.remoteClusters),
                               has(self.resource), has(self.roles), has(self.spans),
@@ -808,9 +812,10 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       mode:
-                        description: 'What happens to requests without a valid token. You must
-                          set it if auth.mode is Header, or if the cluster is exposed
-                          outside Kubernetes. Default: ProtectReads. Change: live.'
+                        description: 'What happens to requests without a valid token.
+                          You must set it if auth.mode is Header, or if the cluster
+                          is exposed outside Kubernetes. Default: ProtectReads. Change:
+                          live.'
                         enum:
                         - Open
                         - Observe
@@ -874,12 +879,13 @@ spec:
                             nullable: true
                             type: object
                             x-kubernetes-validations:
-                            - message: 'an entry has no value: set one, or remove the key'
+                            - message: 'an entry has no value: set one, or remove
+                                the key'
                               rule: self.all(key, type(self[key]) == string)
                         type: object
                         x-kubernetes-validations:
-                        - message: 'matchExpressions or matchLabels has no value: set one, or
-                            remove the key'
+                        - message: 'matchExpressions or matchLabels has no value:
+                            set one, or remove the key'
                           rule: size(dyn(self)) == size([has(self.matchExpressions),
                             has(self.matchLabels)].filter(isSet, isSet))
                     type: object
@@ -953,8 +959,8 @@ spec:
                         x-kubernetes-list-type: set
                       maxTenants:
                         default: 1000
-                        description: 'Maximum number of tenants that are created implicitly by
-                          sending spans. Default: 1000. Change: rolling restart.'
+                        description: 'Maximum number of tenants that are created implicitly
+                          by sending spans. Default: 1000. Change: rolling restart.'
                         format: int32
                         maximum: 10000
                         minimum: 0
@@ -1023,12 +1029,13 @@ spec:
                             nullable: true
                             type: object
                             x-kubernetes-validations:
-                            - message: 'an entry has no value: set one, or remove the key'
+                            - message: 'an entry has no value: set one, or remove
+                                the key'
                               rule: self.all(key, type(self[key]) == string)
                         type: object
                         x-kubernetes-validations:
-                        - message: 'matchExpressions or matchLabels has no value: set one, or
-                            remove the key'
+                        - message: 'matchExpressions or matchLabels has no value:
+                            set one, or remove the key'
                           rule: size(dyn(self)) == size([has(self.matchExpressions),
                             has(self.matchLabels)].filter(isSet, isSet))
                     type: object
@@ -1340,9 +1347,9 @@ spec:
                         pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$
                         type: string
                       role:
-                        description: 'An AWS role that the nodes assume for this bucket, using
-                          the backup''s credentials or their own identity; with type
-                          S3 and only then.'
+                        description: An AWS role that the nodes assume for this bucket,
+                          using the backup's credentials or their own identity; with
+                          type S3 and only then.
                         properties:
                           arn:
                             description: 'The role''s ARN. Required. Change: rolling
@@ -1427,8 +1434,8 @@ spec:
                       rule: self.type != 'Filesystem'
                   suspended:
                     default: false
-                    description: 'Whether snapshots are suspended, for example in a cluster
-                      that only restores one. Default: false. Change: rolling
+                    description: 'Whether snapshots are suspended, for example in
+                      a cluster that only restores one. Default: false. Change: rolling
                       restart.'
                     type: boolean
                   takeOver:
@@ -1440,8 +1447,8 @@ spec:
                     pattern: ^[0-9a-f]{32}$
                     type: string
                   verifyPeriod:
-                    description: 'How often every object is verified in both buckets. Backup
-                      runs replace a damaged copy. Default: 7d. Change: rolling
+                    description: 'How often every object is verified in both buckets.
+                      Backup runs replace a damaged copy. Default: 7d. Change: rolling
                       restart.'
                     maxLength: 35
                     minLength: 2
@@ -1510,8 +1517,8 @@ spec:
                     type: object
                   mode:
                     default: SelfSigned
-                    description: 'Source of the certificate that nodes present to clients.
-                      The lifetimes in spec.tls apply to it too. Default:
+                    description: 'Source of the certificate that nodes present to
+                      clients. The lifetimes in spec.tls apply to it too. Default:
                       SelfSigned. Change: rolling restart.'
                     enum:
                     - Disabled
@@ -1592,12 +1599,11 @@ spec:
                     type: object
                 type: object
               config:
-                description: 'Node settings that are merged over the operator''s, in the
-                  form of the node''s settings file. Use it only for settings
-                  that have no field; the condition ConfigOverridden reports
-                  it. Its redaction rules are added to the rules in
-                  limits.redact. Default: nothing. Change: live for limits,
-                  else rolling restart.'
+                description: 'Node settings that are merged over the operator''s,
+                  in the form of the node''s settings file. Use it only for settings
+                  that have no field; the condition ConfigOverridden reports it. Its
+                  redaction rules are added to the rules in limits.redact. Default:
+                  nothing. Change: live for limits, else rolling restart.'
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
@@ -1682,8 +1688,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Annotations. Default: annotations that raise nginx''s body
-                          size limit to the nodes'' limit. Change: live.'
+                        description: 'Annotations. Default: annotations that raise
+                          nginx''s body size limit to the nodes'' limit. Change: live.'
                         maxProperties: 32
                         type: object
                       className:
@@ -1698,8 +1704,8 @@ spec:
                           Change: live.'
                         type: boolean
                       host:
-                        description: 'Host name. The paths are the same as on the node''s own
-                          ports. Default: none. Change: live.'
+                        description: 'Host name. The paths are the same as on the
+                          node''s own ports. Default: none. Change: live.'
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1732,9 +1738,9 @@ spec:
                           Change: live.'
                         type: boolean
                       extraEgress:
-                        description: 'Egress rules in addition to the built-in rules for other
-                          nodes, DNS and the object store. For a store behind an
-                          in-cluster Service, the ports of its pods are allowed.
+                        description: 'Egress rules in addition to the built-in rules
+                          for other nodes, DNS and the object store. For a store behind
+                          an in-cluster Service, the ports of its pods are allowed.
                           Default: none. Change: live.'
                         items:
                           description: NetworkPolicyEgressRule describes a particular
@@ -1960,8 +1966,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       extraIngress:
-                        description: 'Ingress rules in addition to the built-in rules for
-                          senders, readers, other nodes and the operator. Default:
+                        description: 'Ingress rules in addition to the built-in rules
+                          for senders, readers, other nodes and the operator. Default:
                           none. Change: live.'
                         items:
                           description: NetworkPolicyIngressRule describes a particular
@@ -2502,9 +2508,9 @@ spec:
                     type: object
                   preferSameZone:
                     default: Auto
-                    description: 'Whether the ingest Service routes a sender to a node in its
-                      own zone, while one is ready there. Set Never if most
-                      senders are in one zone. Default: Auto. Change: live, for
+                    description: 'Whether the ingest Service routes a sender to a
+                      node in its own zone, while one is ready there. Set Never if
+                      most senders are in one zone. Default: Auto. Change: live, for
                       new connections.'
                     enum:
                     - Auto
@@ -2738,10 +2744,10 @@ spec:
                           Change: live.'
                         type: boolean
                       enabled:
-                        description: 'Whether the cluster''s own data source is created, which
-                          shows all its spans. The data sources of tenants and views
-                          do not depend on this field. Default: true, unless a grant
-                          has a view of these spans. Change: live.'
+                        description: 'Whether the cluster''s own data source is created,
+                          which shows all its spans. The data sources of tenants and
+                          views do not depend on this field. Default: true, unless
+                          a grant has a view of these spans. Change: live.'
                         type: boolean
                       isDefault:
                         default: false
@@ -2798,8 +2804,8 @@ spec:
                         type: boolean
                       enabled:
                         default: Auto
-                        description: 'When these objects are created; Auto: if their CRD is
-                          installed. Default: Auto. Change: live.'
+                        description: 'When these objects are created; Auto: if their
+                          CRD is installed. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -2908,10 +2914,10 @@ spec:
                         maxLength: 63
                         type: string
                       namespace:
-                        description: 'Namespace in which the data sources are created, together
-                          with their read tokens. Default: the one that Grafana''s
-                          sidecar watches, if that Grafana may have the tokens.
-                          Change: live.'
+                        description: 'Namespace in which the data sources are created,
+                          together with their read tokens. Default: the one that Grafana''s
+                          sidecar watches, if that Grafana may have the tokens. Change:
+                          live.'
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -2989,8 +2995,8 @@ spec:
                     pattern: ^https?://[^ ?#|>]+$
                     type: string
                   receivers:
-                    description: 'Each receiver that matches an incident is notified when it
-                      opens and when it ends. Default: none. Change: rolling
+                    description: 'Each receiver that matches an incident is notified
+                      when it opens and when it ends. Default: none. Change: rolling
                       restart.'
                     items:
                       description: A receiver of notifications.
@@ -3097,9 +3103,9 @@ spec:
                           minLength: 1
                           type: string
                         services:
-                          description: 'Only incidents that begin in these services or affect them;
-                            * stands for any text. Default: any. Change: rolling
-                            restart.'
+                          description: 'Only incidents that begin in these services
+                            or affect them; * stands for any text. Default: any. Change:
+                            rolling restart.'
                           items:
                             maxLength: 253
                             type: string
@@ -3427,8 +3433,8 @@ spec:
                     pattern: ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   maxLiveTraces:
-                    description: 'Maximum number of a tenant''s traces that one shard holds
-                      in memory before they are flushed. Default: the node''s,
+                    description: 'Maximum number of a tenant''s traces that one shard
+                      holds in memory before they are flushed. Default: the node''s,
                       100000. Change: live.'
                     format: int32
                     maximum: 100000000
@@ -3595,7 +3601,7 @@ spec:
                     description: 'The default rules of redaction that are switched
                       off. The others apply after redact. Default: none. Change: live.'
                     items:
-                      description: 'A built-in rule that applies by default.'
+                      description: A built-in rule that applies by default.
                       enum:
                       - header-credentials
                       - url-credentials
@@ -3728,12 +3734,14 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
                 x-kubernetes-validations:
-                - message: 'redact has no value: set one, or remove the key'
+                - message: 'redact or sampling has no value: set one, or remove the
+                    key'
                   rule: size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces), has(self.maxSearchRange),
                     has(self.maxTraceBytes), has(self.maximum), has(self.prices),
                     has(self.queryConcurrency), has(self.redact), has(self.redactDisabled),
-                    has(self.redactKeySecretName)].filter(isSet, isSet))
+                    has(self.redactKeySecretName), has(self.sampling), has(self.samplingStrategies),
+                    has(self.savedQueries)].filter(isSet, isSet))
               links:
                 description: 'Links from the web UI to other tools, such as a pod''s
                   dashboard or a runbook. Default: none. Change: live.'
@@ -3803,14 +3811,14 @@ spec:
                     - trace
                     type: string
                   podMonitor:
-                    description: 'Prometheus operator''s PodMonitor, for a Prometheus that
-                      selects PodMonitors. Default: none.'
+                    description: 'Prometheus operator''s PodMonitor, for a Prometheus
+                      that selects PodMonitors. Default: none.'
                     properties:
                       enabled:
                         default: Auto
-                        description: 'When the object is created; Auto: if the CRD of PodMonitor
-                          is installed and the CRD of ServiceMonitor is not. Default:
-                          Auto. Change: live.'
+                        description: 'When the object is created; Auto: if the CRD
+                          of PodMonitor is installed and the CRD of ServiceMonitor
+                          is not. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -3820,8 +3828,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Labels by which Prometheus selects it. Default: the labels
-                          that a Prometheus resource selects. Change: live.'
+                        description: 'Labels by which Prometheus selects it. Default:
+                          the labels that a Prometheus resource selects. Change: live.'
                         maxProperties: 32
                         type: object
                     type: object
@@ -3840,8 +3848,8 @@ spec:
                         x-kubernetes-list-type: set
                       enabled:
                         default: Auto
-                        description: 'When the object is created; Auto: if its CRD is installed.
-                          Default: Auto. Change: live.'
+                        description: 'When the object is created; Auto: if its CRD
+                          is installed. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -3851,8 +3859,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Labels by which Prometheus selects it. Default: the labels
-                          that a Prometheus resource selects. Change: live.'
+                        description: 'Labels by which Prometheus selects it. Default:
+                          the labels that a Prometheus resource selects. Change: live.'
                         maxProperties: 32
                         type: object
                       runbook:
@@ -3869,8 +3877,8 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: 'When the object is created; Auto: if its CRD is installed.
-                          Default: Auto. Change: live.'
+                        description: 'When the object is created; Auto: if its CRD
+                          is installed. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -3888,8 +3896,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Labels by which Prometheus selects it. Default: the labels
-                          that a Prometheus resource selects. Change: live.'
+                        description: 'Labels by which Prometheus selects it. Default:
+                          the labels that a Prometheus resource selects. Change: live.'
                         maxProperties: 32
                         type: object
                     type: object
@@ -3918,9 +3926,9 @@ spec:
                     x-kubernetes-list-type: atomic
                   autoReplaceAfter:
                     default: 30m
-                    description: 'How long a node may be without its volume, or wait for one
-                      on a drained machine, before the operator replaces it. 0s
-                      turns replacement off. A node is replaced only if all its
+                    description: 'How long a node may be without its volume, or wait
+                      for one on a drained machine, before the operator replaces it.
+                      0s turns replacement off. A node is replaced only if all its
                       data has another copy. Default: 30m. Change: live.'
                     maxLength: 35
                     minLength: 2
@@ -4004,8 +4012,8 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
               priorityClassName:
-                description: 'PriorityClass of the pods. Default: the default
-                  PriorityClass of Kubernetes. Change: rolling restart.'
+                description: 'PriorityClass of the pods. Default: the default PriorityClass
+                  of Kubernetes. Change: rolling restart.'
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -4169,8 +4177,8 @@ spec:
                     type: object
                 type: object
               remoteClusters:
-                description: 'The other clusters that a query may cover, for example in
-                  other regions. Default: none.'
+                description: 'The other clusters that a query may cover, for example
+                  in other regions. Default: none.'
                 properties:
                   clusters:
                     description: 'The clusters, at most 16 for each local tenant.
@@ -4335,6 +4343,36 @@ spec:
                 description: How long spans are kept.
                 nullable: true
                 properties:
+                  archive:
+                    description: 'Traces that readers keep beyond the retention. Default:
+                      none may be archived. Change: live.'
+                    properties:
+                      enabled:
+                        description: 'Whether traces may be archived. Default: false;
+                          for a TracingTenant, the cluster''s. Change: live.'
+                        type: boolean
+                      maxAge:
+                        description: 'How long an archived trace is kept. A lower
+                          value also applies to the traces that are already archived.
+                          Default: 365d for new traces. Change: live.'
+                        maxLength: 35
+                        minLength: 2
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        type: string
+                      maxBytes:
+                        description: 'Size of a tenant''s archived traces before compression.
+                          Default: 100M. Change: live.'
+                        maxLength: 18
+                        pattern: ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
+                        type: string
+                      maxTraces:
+                        description: 'Archived traces of a tenant. Default: 500. Change:
+                          live.'
+                        format: int32
+                        maximum: 2000
+                        minimum: 1
+                        type: integer
+                    type: object
                   default:
                     description: 'Retention of tenants that set none. Default: 14d.
                       Change: live.'
@@ -4345,8 +4383,8 @@ spec:
                     type: string
                   deleteGrace:
                     default: 1h
-                    description: 'How long a replaced or expired block stays in the bucket.
-                      It must be longer than the longest query. Default: 1h.
+                    description: 'How long a replaced or expired block stays in the
+                      bucket. It must be longer than the longest query. Default: 1h.
                       Change: rolling restart.'
                     maxLength: 35
                     minLength: 2
@@ -4386,9 +4424,9 @@ spec:
                     nullable: true
                     type: number
                   maxBytes:
-                    description: 'Size budget of all tenants together: above this size the
-                      oldest blocks are deleted, but never the blocks of the last
-                      hour. Default: none. Change: live.'
+                    description: 'Size budget of all tenants together: above this
+                      size the oldest blocks are deleted, but never the blocks of
+                      the last hour. Default: none. Change: live.'
                     maxLength: 18
                     pattern: ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
@@ -4455,12 +4493,12 @@ spec:
                     * 3600 + int(''0'' + self.thinAfter.find(''[0-9]+m'').find(''[0-9]+''))
                     * 60 + int(''0'' + self.thinAfter.find(''[0-9]+s'').find(''[0-9]+''))
                     * 1) >= 3600'
-                - message: 'default or erase or keep or keepPercent or thinAfter has no
-                    value: set one, or remove the key'
-                  rule: size(dyn(self)) == size([has(self.default), has(self.deleteGrace),
-                    has(self.erase), has(self.keep), has(self.keepPercent), has(self.maxBytes),
-                    has(self.maxBytesPerTenant), has(self.maximum), has(self.thinAfter)].filter(isSet,
-                    isSet))
+                - message: 'default or erase or keep or keepPercent or thinAfter has
+                    no value: set one, or remove the key'
+                  rule: size(dyn(self)) == size([has(self.archive), has(self.default),
+                    has(self.deleteGrace), has(self.erase), has(self.keep), has(self.keepPercent),
+                    has(self.maxBytes), has(self.maxBytesPerTenant), has(self.maximum),
+                    has(self.thinAfter)].filter(isSet, isSet))
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:
@@ -4571,9 +4609,9 @@ spec:
                     type: object
                   maxReplicas:
                     default: 4
-                    description: 'Maximum number of scanners. A query''s default scan budget
-                      assumes this many scanners, so with mode External, set it to
-                      the autoscaler''s maximum. Default: 4. Change: live.'
+                    description: 'Maximum number of scanners. A query''s default scan
+                      budget assumes this many scanners, so with mode External, set
+                      it to the autoscaler''s maximum. Default: 4. Change: live.'
                     format: int32
                     maximum: 500
                     minimum: 1
@@ -4684,8 +4722,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Annotations in addition to the ones that the credentials''
-                          mode requires. Default: none. Change: live.'
+                        description: 'Annotations in addition to the ones that the
+                          credentials'' mode requires. Default: none. Change: live.'
                         maxProperties: 32
                         type: object
                       create:
@@ -4721,8 +4759,8 @@ spec:
                     type: object
                   tolerations:
                     description: 'Taints that scanners tolerate, for example on spot
-                      machines; spec.tolerations does not apply. Default: none.
-                      Change: scanners restart.'
+                      machines; spec.tolerations does not apply. Default: none. Change:
+                      scanners restart.'
                     items:
                       description: The pod this Toleration is attached to tolerates
                         any taint that matches the triple <key,value,effect> using
@@ -5047,9 +5085,9 @@ spec:
                     default: Auto
                     description: 'Whether Prometheus operator''s PodMonitor lets Prometheus
                       scrape them; Auto: if its CRD is installed, the metrics are
-                      generated and remoteWrite is empty. Several tenants need
-                      auth.access for it; their series have the label tenant.
-                      Default: Auto. Change: live.'
+                      generated and remoteWrite is empty. Several tenants need auth.access
+                      for it; their series have the label tenant. Default: Auto. Change:
+                      live.'
                     enum:
                     - Auto
                     - Always
@@ -5057,9 +5095,8 @@ spec:
                     type: string
                   tenantLabel:
                     description: 'Label that names the tenant in the series of remoteWrite.
-                      If it is empty, there is no label, and only X-Scope-OrgID
-                      identifies the tenant. Default: tenant with auth.mode
-                      Header. Change: live.'
+                      If it is empty, there is no label, and only X-Scope-OrgID identifies
+                      the tenant. Default: tenant with auth.mode Header. Change: live.'
                     maxLength: 63
                     pattern: ^([a-zA-Z][a-zA-Z0-9_]*)?$
                     type: string
@@ -5773,8 +5810,8 @@ spec:
                 && has(self.auth.access) && has(self.auth.access.mode) ? self.auth.access.mode
                 : '''') != '''''
             - fieldPath: .auth.access.mode
-              message: 'must be set with auth.mode Header: use Required, or
-                ProtectReads to let any client send spans for any tenant'
+              message: 'must be set with auth.mode Header: use Required, or ProtectReads
+                to let any client send spans for any tenant'
               optionalOldSelf: true
               reason: FieldValueRequired
               rule: '!((has(self.auth) && has(self.auth.mode) ? self.auth.mode : ''None'')
@@ -5785,9 +5822,8 @@ spec:
                 && has(oldSelf.value().auth.access.mode) ? oldSelf.value().auth.access.mode
                 : '''') == '''')'
             - fieldPath: .auth.access.mode
-              message: 'must be set if exposure makes the nodes reachable from
-                outside: use Required, or ProtectReads to let anybody send
-                spans'
+              message: 'must be set if exposure makes the nodes reachable from outside:
+                use Required, or ProtectReads to let anybody send spans'
               optionalOldSelf: true
               reason: FieldValueRequired
               rule: '!(((has(self.exposure) && has(self.exposure.service) && has(self.exposure.service.type)
@@ -5930,8 +5966,8 @@ spec:
                 ? self.scanners.credentials.mode : ''Static'') != ''PodIdentity''
                 || self.storage.type == ''S3'''
             - fieldPath: .limits.redact
-              message: 'omitting the rules would store secrets, and could be a
-                mistake: set redact: [] to remove them'
+              message: 'omitting the rules would store secrets, and could be a mistake:
+                set redact: [] to remove them'
               reason: FieldValueForbidden
               rule: (has(self.limits) && has(self.limits.redact)) || !(has(oldSelf.limits)
                 && has(oldSelf.limits.redact) && size(oldSelf.limits.redact) > 0)
@@ -5951,8 +5987,8 @@ spec:
                 && (has(self.retention) && has(self.retention.thinAfter) || (has(self.auth)
                 && has(self.auth.mode) ? self.auth.mode : ''None'') == ''Header''))'
             - fieldPath: .retention.keepPercent
-              message: 'omitting it could delete the sampled traces, and could be a
-                mistake: if you intend that, set keepPercent: 0'
+              message: 'omitting it could delete the sampled traces, and could be
+                a mistake: if you intend that, set keepPercent: 0'
               reason: FieldValueForbidden
               rule: '(has(self.retention) && has(self.retention.keepPercent)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.keepPercent) && double(oldSelf.retention.keepPercent)
@@ -5969,8 +6005,7 @@ spec:
                 ? size(grant.hide) : 0) > 0))'
             - fieldPath: .auth.access.grants
               message: 'a grant would lose spans or hide, which could be a mistake:
-                set hide: [] to hide nothing, and rename a grant to show all
-                spans'
+                set hide: [] to hide nothing, and rename a grant to show all spans'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants)
                 && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants))
@@ -5987,8 +6022,8 @@ spec:
                 grant.name != old.name || ((has(grant.resource) ? size(grant.resource)
                 : 0) >= (has(old.resource) ? size(old.resource) : 0)))))'
             - fieldPath: .auth.access.grants
-              message: 'a grant''s jwt would lose its subject or a claim, which
-                could be a mistake: if you intend that, rename the grant'
+              message: 'a grant''s jwt would lose its subject or a claim, which could
+                be a mistake: if you intend that, rename the grant'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants)
                 && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.grants))
@@ -5998,8 +6033,8 @@ spec:
                 (has(old.jwt.subject) ? 1 : 0) + (has(old.jwt.claims) ? size(old.jwt.claims)
                 : 0)))))'
             - fieldPath: .retention.default
-              message: 'omitting it would shorten the retention, and could be a
-                mistake: if you intend that, set default: 14d'
+              message: 'omitting it would shorten the retention, and could be a mistake:
+                if you intend that, set default: 14d'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.default)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.default) && (int('0' + oldSelf.retention.default.find('[0-9]+y').find('[0-9]+'))
@@ -6010,16 +6045,15 @@ spec:
                 * 60 + int('0' + oldSelf.retention.default.find('[0-9]+s').find('[0-9]+'))
                 * 1) > 14 * 86400)
             - fieldPath: .auth
-              message: 'omitting it would merge the tenants, and could be a
-                mistake: if you intend that, set auth.mode: None'
+              message: 'omitting it would merge the tenants, and could be a mistake:
+                if you intend that, set auth.mode: None'
               reason: FieldValueForbidden
               rule: '(has(self.auth)) || !(has(oldSelf.auth) && (has(oldSelf.auth)
                 && has(oldSelf.auth.mode) ? oldSelf.auth.mode : ''None'') == ''Header'')'
             - fieldPath: .auth.tenancy.namespaceSelector
               message: 'would lose a requirement and select more namespaces, which
-                could be a mistake: if you intend that, replace it with the
-                expression {key: kubernetes.io/metadata.name, operator:
-                Exists}'
+                could be a mistake: if you intend that, replace it with the expression
+                {key: kubernetes.io/metadata.name, operator: Exists}'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.tenancy) && has(self.auth.tenancy.namespaceSelector)
                 && has(oldSelf.auth) && has(oldSelf.auth.tenancy) && has(oldSelf.auth.tenancy.namespaceSelector))
@@ -6033,9 +6067,8 @@ spec:
                 : 0))'
             - fieldPath: .auth.access.senderNamespaceSelector
               message: 'would lose a requirement and select more namespaces, which
-                could be a mistake: if you intend that, replace it with the
-                expression {key: kubernetes.io/metadata.name, operator:
-                Exists}'
+                could be a mistake: if you intend that, replace it with the expression
+                {key: kubernetes.io/metadata.name, operator: Exists}'
               reason: FieldValueForbidden
               rule: '!(has(self.auth) && has(self.auth.access) && has(self.auth.access.senderNamespaceSelector)
                 && has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.senderNamespaceSelector))
@@ -6048,8 +6081,8 @@ spec:
                 ? size(oldSelf.auth.access.senderNamespaceSelector.matchExpressions.filter(one,
                 one.key != ''kubernetes.io/metadata.name'' || one.operator != ''Exists''))
                 : 0))'
-            - message: 'auth or limits or retention has no value: set one, or
-                remove the key'
+            - message: 'auth or limits or retention has no value: set one, or remove
+                the key'
               rule: size(dyn(self)) == size([has(self.auth), has(self.autoscaling),
                 has(self.backup), has(self.clientTls), has(self.commonMetadata), has(self.config),
                 has(self.deletionPolicy), has(self.exposure), has(self.grafana), has(self.hibernated),
@@ -6614,8 +6647,8 @@ spec:
                       format: int64
                       type: integer
                     zone:
-                      description: 'The node''s zone: the one it has in topology.zones, or else
-                        its machine''s zone.'
+                      description: 'The node''s zone: the one it has in topology.zones,
+                        or else its machine''s zone.'
                       maxLength: 1024
                       type: string
                   required:
@@ -7013,8 +7046,8 @@ spec:
                     format: date-time
                     type: string
                   usedBytes:
-                    description: 'Bytes under the prefix: usage.storedBytes, plus the objects
-                      that wait for deletion.'
+                    description: 'Bytes under the prefix: usage.storedBytes, plus
+                      the objects that wait for deletion.'
                     format: int64
                     type: integer
                 type: object
@@ -7089,6 +7122,16 @@ spec:
                       its start.
                     format: int64
                     type: integer
+                  sampledOutSpans:
+                    description: The part of receivedSpans that sampling at ingestion
+                      has dropped.
+                    format: int64
+                    type: integer
+                  samplingPercent:
+                    description: Percent of the tenant's traces that sampling at ingestion
+                      keeps now. A cluster has it only without multitenancy.
+                    format: double
+                    type: number
                   stored:
                     description: storedBytes with a unit, for display.
                     maxLength: 1024
@@ -7326,7 +7369,8 @@ spec:
                               nullable: true
                               type: object
                               x-kubernetes-validations:
-                              - message: 'an entry has no value: set one, or remove the key'
+                              - message: 'an entry has no value: set one, or remove
+                                  the key'
                                 rule: self.all(key, type(self[key]) == string)
                             issuer:
                               description: 'The issuer: a name in the cluster''s auth.access.issuers,
@@ -7348,7 +7392,8 @@ spec:
                           - issuer
                           type: object
                           x-kubernetes-validations:
-                          - message: 'claims or subject has no value: set one, or remove the key'
+                          - message: 'claims or subject has no value: set one, or
+                              remove the key'
                             rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
                               has(self.subject)].filter(isSet, isSet))
                         name:
@@ -7383,11 +7428,12 @@ spec:
                           nullable: true
                           type: object
                           x-kubernetes-validations:
-                          - message: 'an entry has no value: set one, or remove the key'
+                          - message: 'an entry has no value: set one, or remove the
+                              key'
                             rule: self.all(key, type(self[key]) == string)
                         roles:
-                          description: 'Its permissions: Read, Write or both. Required.
-                            Change: live.'
+                          description: 'Its permissions: any of Read, Write and Save.
+                            Required. Change: live.'
                           items:
                             description: A permission of a token.
                             enum:
@@ -7395,8 +7441,9 @@ spec:
                             - Read
                             - Metrics
                             - Admin
+                            - Save
                             type: string
-                          maxItems: 2
+                          maxItems: 3
                           minItems: 1
                           type: array
                         spans:
@@ -7413,8 +7460,8 @@ spec:
                       - roles
                       type: object
                       x-kubernetes-validations:
-                      - message: 'hide or resource or spans has no value: set one, or remove
-                          the key'
+                      - message: 'hide or resource or spans has no value: set one,
+                          or remove the key'
                         rule: size(dyn(self)) == size([has(self.hide), has(self.jwt),
                           has(self.name), has(self.remoteClusters), has(self.resource),
                           has(self.roles), has(self.spans)].filter(isSet, isSet))
@@ -7442,7 +7489,8 @@ spec:
                           nullable: true
                           type: object
                           x-kubernetes-validations:
-                          - message: 'an entry has no value: set one, or remove the key'
+                          - message: 'an entry has no value: set one, or remove the
+                              key'
                             rule: self.all(key, type(self[key]) == string)
                         issuer:
                           description: 'The issuer: a name in the cluster''s auth.access.issuers,
@@ -7464,7 +7512,8 @@ spec:
                       - issuer
                       type: object
                       x-kubernetes-validations:
-                      - message: 'claims or subject has no value: set one, or remove the key'
+                      - message: 'claims or subject has no value: set one, or remove
+                          the key'
                         rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
                           has(self.subject)].filter(isSet, isSet))
                     maxItems: 16
@@ -7550,15 +7599,15 @@ spec:
                         type: string
                     type: object
                   enabled:
-                    description: 'Whether the data source of the whole tenant is created, if
-                      the cluster has one per tenant. The data sources of its
-                      views do not depend on this field. Default: true, unless a
-                      grant has a view of the tenant. Change: live.'
+                    description: 'Whether the data source of the whole tenant is created,
+                      if the cluster has one per tenant. The data sources of its views
+                      do not depend on this field. Default: true, unless a grant has
+                      a view of the tenant. Change: live.'
                     type: boolean
                   name:
-                    description: 'Its name in Grafana. The name of the cluster''s data source
-                      is put in front of it. Default: the display name. Change:
-                      live.'
+                    description: 'Its name in Grafana. The name of the cluster''s
+                      data source is put in front of it. Default: the display name.
+                      Change: live.'
                     maxLength: 190
                     minLength: 1
                     type: string
@@ -7895,7 +7944,7 @@ spec:
                       off. Replaces the cluster''s list. Default: the cluster''s.
                       Change: live.'
                     items:
-                      description: 'A built-in rule that applies by default.'
+                      description: A built-in rule that applies by default.
                       enum:
                       - header-credentials
                       - url-credentials
@@ -8021,15 +8070,47 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
                 x-kubernetes-validations:
-                - message: 'redact has no value: set one, or remove the key'
+                - message: 'redact or sampling has no value: set one, or remove the
+                    key'
                   rule: size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces), has(self.maxSearchRange),
                     has(self.maxTraceBytes), has(self.queryConcurrency), has(self.redact),
-                    has(self.redactDisabled)].filter(isSet, isSet))
+                    has(self.redactDisabled), has(self.sampling), has(self.samplingStrategies),
+                    has(self.savedQueries)].filter(isSet, isSet))
               retention:
                 description: How long spans are kept.
                 nullable: true
                 properties:
+                  archive:
+                    description: 'Lower limits for its archived traces. Default: the
+                      cluster''s. Change: live.'
+                    properties:
+                      enabled:
+                        description: 'Whether traces may be archived. Default: false;
+                          for a TracingTenant, the cluster''s. Change: live.'
+                        type: boolean
+                      maxAge:
+                        description: 'How long an archived trace is kept. A lower
+                          value also applies to the traces that are already archived.
+                          Default: 365d for new traces. Change: live.'
+                        maxLength: 35
+                        minLength: 2
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        type: string
+                      maxBytes:
+                        description: 'Size of a tenant''s archived traces before compression.
+                          Default: 100M. Change: live.'
+                        maxLength: 18
+                        pattern: ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
+                        type: string
+                      maxTraces:
+                        description: 'Archived traces of a tenant. Default: 500. Change:
+                          live.'
+                        format: int32
+                        maximum: 2000
+                        minimum: 1
+                        type: integer
+                    type: object
                   default:
                     description: 'How long. Default: the cluster''s retention.default;
                       at most its retention.maximum. Change: live.'
@@ -8073,9 +8154,9 @@ spec:
                     nullable: true
                     type: number
                   maxBytes:
-                    description: 'Size budget of this tenant: above this size its oldest
-                      blocks are deleted, but never the blocks of the last hour.
-                      Default: none. Change: live.'
+                    description: 'Size budget of this tenant: above this size its
+                      oldest blocks are deleted, but never the blocks of the last
+                      hour. Default: none. Change: live.'
                     maxLength: 18
                     pattern: ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
@@ -8111,11 +8192,11 @@ spec:
                     * 3600 + int(''0'' + self.thinAfter.find(''[0-9]+m'').find(''[0-9]+''))
                     * 60 + int(''0'' + self.thinAfter.find(''[0-9]+s'').find(''[0-9]+''))
                     * 1) >= 3600'
-                - message: 'default or erase or keep or keepPercent or thinAfter has no
-                    value: set one, or remove the key'
-                  rule: size(dyn(self)) == size([has(self.default), has(self.erase),
-                    has(self.keep), has(self.keepPercent), has(self.maxBytes), has(self.thinAfter)].filter(isSet,
-                    isSet))
+                - message: 'default or erase or keep or keepPercent or thinAfter has
+                    no value: set one, or remove the key'
+                  rule: size(dyn(self)) == size([has(self.archive), has(self.default),
+                    has(self.erase), has(self.keep), has(self.keepPercent), has(self.maxBytes),
+                    has(self.thinAfter)].filter(isSet, isSet))
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:
@@ -8369,8 +8450,8 @@ spec:
               rule: '(has(self.tenantId) ? self.tenantId : '''') == (has(oldSelf.tenantId)
                 ? oldSelf.tenantId : '''')'
             - fieldPath: .limits.redact
-              message: 'omitting the rules would store secrets, and could be a
-                mistake: set redact: [] to remove them'
+              message: 'omitting the rules would store secrets, and could be a mistake:
+                set redact: [] to remove them'
               reason: FieldValueForbidden
               rule: (has(self.limits) && has(self.limits.redact)) || !(has(oldSelf.limits)
                 && has(oldSelf.limits.redact) && size(oldSelf.limits.redact) > 0)
@@ -8389,8 +8470,8 @@ spec:
                 && has(oldSelf.retention.keep) && size(oldSelf.retention.keep) > 0
                 && true)
             - fieldPath: .retention.keepPercent
-              message: 'omitting it could delete the sampled traces, and could be a
-                mistake: if you intend that, set keepPercent: 0'
+              message: 'omitting it could delete the sampled traces, and could be
+                a mistake: if you intend that, set keepPercent: 0'
               reason: FieldValueForbidden
               rule: (has(self.retention) && has(self.retention.keepPercent)) || !(has(oldSelf.retention)
                 && has(oldSelf.retention.keepPercent) && double(oldSelf.retention.keepPercent)
@@ -8404,8 +8485,7 @@ spec:
                 has(grant.spans) || (has(grant.hide) ? size(grant.hide) : 0) > 0))'
             - fieldPath: .access.grants
               message: 'a grant would lose spans or hide, which could be a mistake:
-                set hide: [] to hide nothing, and rename a grant to show all
-                spans'
+                set hide: [] to hide nothing, and rename a grant to show all spans'
               reason: FieldValueForbidden
               rule: '!(has(self.access) && has(self.access.grants) && has(oldSelf.access)
                 && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old,
@@ -8422,8 +8502,8 @@ spec:
                 ? size(grant.resource) : 0) >= (has(old.resource) ? size(old.resource)
                 : 0)))))'
             - fieldPath: .access.grants
-              message: 'a grant''s jwt would lose its subject or a claim, which
-                could be a mistake: if you intend that, rename the grant'
+              message: 'a grant''s jwt would lose its subject or a claim, which could
+                be a mistake: if you intend that, rename the grant'
               reason: FieldValueForbidden
               rule: '!(has(self.access) && has(self.access.grants) && has(oldSelf.access)
                 && has(oldSelf.access.grants)) || (oldSelf.access.grants.all(old,
@@ -8454,8 +8534,7 @@ spec:
                 in oldSelf.access.readers || reader.issuer != old.issuer || (has(reader.subject)
                 ? 1 : 0) + (has(reader.claims) ? size(reader.claims) : 0) >= (has(old.subject)
                 ? 1 : 0) + (has(old.claims) ? size(old.claims) : 0))))'
-            - message: 'limits or retention has no value: set one, or remove the
-                key'
+            - message: 'limits or retention has no value: set one, or remove the key'
               rule: size(dyn(self)) == size([has(self.access), has(self.clusterRef),
                 has(self.deletionPolicy), has(self.displayName), has(self.grafana),
                 has(self.incidents), has(self.limits), has(self.retention), has(self.rollouts),
@@ -8730,6 +8809,16 @@ spec:
                       its start.
                     format: int64
                     type: integer
+                  sampledOutSpans:
+                    description: The part of receivedSpans that sampling at ingestion
+                      has dropped.
+                    format: int64
+                    type: integer
+                  samplingPercent:
+                    description: Percent of the tenant's traces that sampling at ingestion
+                      keeps now. A cluster has it only without multitenancy.
+                    format: double
+                    type: number
                   stored:
                     description: storedBytes with a unit, for display.
                     maxLength: 1024

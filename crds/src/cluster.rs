@@ -21,6 +21,7 @@ pub mod redaction;
 pub mod remote_clusters;
 pub mod rollouts;
 pub mod sampling;
+pub mod saved;
 pub mod scanners;
 pub mod security;
 pub mod span_metrics;

@@ -18,6 +18,7 @@ use crate::cluster::policy::at_least_an_hour;
 use crate::cluster::redaction::{DefaultRule, RedactRule};
 use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
 use crate::cluster::sampling::{Sampling, SamplingStrategy};
+use crate::cluster::saved::{Archive, SavedQuery};
 use crate::cluster::span_metrics::TenantSpanMetrics;
 use crate::cluster::status::{SpanMetricsStatus, Usage};
 use crate::quantity::{Period, Size};
@@ -154,6 +155,9 @@ section! {
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Option::is_none")]
         erase: Option<Vec<String>> = None,
+        /// Lower limits for its archived traces. Default: the cluster's. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        archive: Option<Archive> = None,
     }
 }
 
@@ -194,6 +198,10 @@ section! {
         /// Corrections of what counts as a request, a call or a failure. Replaces the cluster's overrides. Default: the cluster's. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         classification: Option<Classification> = None,
+        /// Saved queries that its readers cannot change. They add to the cluster's. Default: none. Change: live.
+        #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        saved_queries: Vec<SavedQuery> = Vec::new(),
     }
 }
 
@@ -227,8 +235,8 @@ pub struct TenantGrant {
     /// Names the Secret with the token: `trt-TENANT-NAME`. Letters and digits, and not read, write or ca. Required. Change: live.
     #[schemars(length(min = 1, max = 32), regex(pattern = "^[a-z0-9]+$"))]
     pub name: String,
-    /// Its permissions: Read, Write or both. Required. Change: live.
-    #[schemars(length(min = 1, max = 2))]
+    /// Its permissions: any of Read, Write and Save. Required. Change: live.
+    #[schemars(length(min = 1, max = 3))]
     pub roles: Vec<AccessRole>,
     /// Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]

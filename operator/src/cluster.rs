@@ -15,6 +15,7 @@ pub(crate) mod ratchet;
 pub(crate) mod remote_clusters;
 pub mod retention_rules;
 pub(crate) mod sampling;
+pub(crate) mod saved;
 pub mod scanners;
 pub mod secrets;
 pub(crate) mod sizes;

@@ -153,6 +153,7 @@ pub fn validate(
         privacy::without_rules_of_0_7(&mut cluster.settings.limits);
         crate::cluster::sampling::without_sampling(&mut cluster.settings.limits);
         incidents::without_topics_of_0_7(&mut cluster.settings.incidents);
+        crate::cluster::saved::without_saved_work(&mut cluster.settings.limits);
     }
     cluster.settings.incidents.tenants = incidents::choices(&cluster, candidates);
     ineffective::record(&mut cluster, candidates);

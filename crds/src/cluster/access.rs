@@ -43,6 +43,8 @@ pub enum AccessRole {
     Metrics,
     /// The nodes' status pages.
     Admin,
+    /// Saving queries and archiving traces, together with Read.
+    Save,
 }
 
 /// An issuer of JWTs, such as a single sign-on provider.
@@ -146,7 +148,7 @@ pub struct AccessGrant {
     #[schemars(length(max = 256), regex(pattern = "^claim[.].+$"))]
     pub tenants_from: Option<String>,
     /// Its permissions. Required. Change: live.
-    #[schemars(length(min = 1, max = 4))]
+    #[schemars(length(min = 1, max = 5))]
     pub roles: Vec<AccessRole>,
     /// Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]

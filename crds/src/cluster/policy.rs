@@ -6,6 +6,7 @@ use kube::core::Rule;
 
 use super::redaction::{DefaultRule, RedactRule};
 use super::sampling::{Sampling, SamplingStrategy};
+use super::saved::{Archive, SavedQuery};
 use crate::classification::Classification;
 use crate::quantity::{Period, Size};
 use crate::rule::{INVALID, rule, rules, seconds};
@@ -76,6 +77,9 @@ section! {
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Option::is_none")]
         erase: Option<Vec<String>> = None,
+        /// Traces that readers keep beyond the retention. Default: none may be archived. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        archive: Option<Archive> = None,
     }
 }
 
@@ -146,6 +150,10 @@ section! {
         /// Corrections of what counts as a request, a call or a failure. Default: the built-in rules. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         classification: Option<Classification> = None,
+        /// Saved queries for the readers of every tenant, who cannot change them. Default: none. Change: live.
+        #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        saved_queries: Vec<SavedQuery> = Vec::new(),
     }
 }
 

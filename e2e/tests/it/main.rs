@@ -95,6 +95,7 @@ mod ui_incidents;
 mod ui_links;
 mod ui_pictures;
 mod ui_requests;
+mod ui_saved;
 mod ui_search;
 mod ui_sign_in;
 mod ui_trace;

@@ -417,16 +417,11 @@ async fn panels_that_cannot_cover_thirty_days_state_their_range() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
-async fn thinned_time_is_marked_and_a_trace_gives_its_keep_rule() {
+async fn thinned_time_is_marked() {
     let (node, browser, _fixture) = open_shop("ui::thinned", Options::default()).await;
     let id = hex(&shop::trace_id(3));
     visit(&node, &browser, &format!("trace={id}&since=6h")).await;
-    press(&browser, "button", "Keep").await;
-    assert_eq!(
-        text_of(&browser, "dialog .command code", "").await,
-        format!("- '{{ trace:id = \"{id}\" }}'")
-    );
-    browser.keys(key::ESCAPE).await.unwrap();
+    browser.text("INSERT orders").await.unwrap();
     // Thinning takes hours, so the node's status is faked: half of the window is thinned.
     let fake = "const real = fetch; window.fetch = async (url, options) => url.includes('status/ui') \
                 ? Response.json({ thinned_before_ms: Date.now() - 3 * 3600e3 }) : real(url, options)";

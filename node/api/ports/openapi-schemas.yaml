@@ -1745,3 +1745,75 @@ RestoreStatus:
     snapshot: {type: [string, "null"], description: Null for the copy of a prefix.}
     bytes: {type: integer, format: int64}
     bytesLeft: {type: integer, format: int64}
+
+# Saved queries and archived traces
+SavedWork:
+  type: object
+  required: [maySave, mayArchive]
+  properties:
+    queries: {type: array, items: {$ref: "#/components/schemas/SavedQuery"}}
+    traces: {type: array, items: {$ref: "#/components/schemas/ArchivedTrace"}, description: Newest first.}
+    maySave: {type: boolean, description: Whether the reader has the role `save`.}
+    mayArchive: {type: boolean, description: Whether archiving is allowed for the tenant.}
+SavedQuery:
+  type: object
+  required: [id, name, query, since, isOwnView]
+  properties:
+    id: {type: string}
+    revision: {type: integer, format: int64}
+    name: {type: string}
+    query: {type: string, description: TraceQL.}
+    since: {type: string, description: "The time range, such as `1h`."}
+    clusters: {type: string, description: As in `X-Vivace-Clusters`.}
+    layout: {type: object, additionalProperties: {type: string}, description: Parameters of the web UI.}
+    view: {$ref: "#/components/schemas/SavedView"}
+    isOwnView: {type: boolean, description: False if an unrestricted reader sees the record of a restricted view.}
+    isDeclared: {type: boolean, description: "The settings declare it, so it is read-only."}
+    author: {type: string, description: The author of the last change.}
+    created: {type: integer, format: int64, description: Unix seconds.}
+    updated: {type: integer, format: int64, description: Unix seconds.}
+ArchivedTrace:
+  type: object
+  required: [id, revision, traceId, note, isOwnView, author, created, expires, bytes, spans, service, name]
+  properties:
+    id: {type: string}
+    revision: {type: integer, format: int64}
+    traceId: {type: string}
+    note: {type: string}
+    view: {$ref: "#/components/schemas/SavedView"}
+    isOwnView: {type: boolean}
+    author: {type: string}
+    editor: {type: string, description: The author of the last change of the note.}
+    created: {type: integer, format: int64, description: Unix seconds.}
+    expires: {type: integer, format: int64, description: Unix seconds.}
+    bytes: {type: integer, format: int64, description: The size before compression.}
+    spans: {type: integer, format: int64}
+    service: {type: string, description: "That of the topmost span. It is empty, like `name`, until `erase` has searched the copy."}
+    name: {type: string}
+SavedView:
+  type: object
+  description: The restricted view to which a record belongs.
+  required: [id, grants]
+  properties:
+    id: {type: string}
+    grants: {type: array, items: {type: string}}
+SavedChange:
+  type: object
+  required: [action]
+  properties:
+    action: {type: string, enum: [createQuery, updateQuery, deleteQuery, archiveTrace, updateNote, deleteTrace]}
+    id: {type: string, description: The record that is updated or deleted.}
+    revision: {type: integer, format: int64, description: The revision of that record which the caller has seen.}
+    name: {type: string, description: "For `createQuery` and `updateQuery`, like the next four."}
+    query: {type: string}
+    since: {type: string}
+    clusters: {type: string}
+    layout: {type: object, additionalProperties: {type: string}}
+    traceId: {type: string, description: For `archiveTrace`.}
+    note: {type: string, description: For `archiveTrace` and `updateNote`.}
+SavedRevision:
+  type: object
+  required: [id, revision]
+  properties:
+    id: {type: string}
+    revision: {type: integer, format: int64}

@@ -542,6 +542,29 @@ paths:
       responses:
         "200": {description: The status., content: {application/json: {schema: {$ref: "#/components/schemas/IngestStatus"}}}}
         default: *error
+  /api/saved:
+    get:
+      tags: [A tenant's state]
+      operationId: listSaved
+      summary: The saved queries or the archived traces that the reader's view has
+      parameters:
+        - {name: kind, in: query, description: "`queries` (the default) or `traces`.", schema: *text}
+        - {name: name, in: query, description: "Only the query with this id or name; 404 if there is none.", schema: *text}
+        - {name: trace, in: query, description: Only the archived copies of this trace., schema: *text}
+        - *tenant
+      responses:
+        "200": {description: The records., content: {application/json: {schema: {$ref: "#/components/schemas/SavedWork"}}}}
+        default: *error
+  /api/saved/change:
+    post:
+      tags: [A tenant's state]
+      operationId: changeSaved
+      summary: Saves, updates or deletes a query, or archives a trace; needs the role read too
+      parameters: [*tenant]
+      requestBody: {description: "One `action` with its fields. A stale `revision` is refused with 409.", required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SavedChange"}}}}
+      responses:
+        "200": {description: The change is stored., content: {application/json: {schema: {$ref: "#/components/schemas/SavedRevision"}}}}
+        default: *error
   /api/retention/try:
     post:
       tags: [A tenant's state]

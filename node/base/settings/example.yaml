@@ -110,7 +110,7 @@ tenancy:
 #       token_sha256: [ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad] # several during a rotation
 #       expires: 2030-12-31T00:00:00Z # absent: never
 #       tenants: [shop] # "*" for all; none without multitenancy
-#       roles: [write] # write, read (queries), metrics (/metrics), admin (/status)
+#       roles: [write] # write, read (queries), save (queries and traces), metrics (/metrics), admin (/status)
 #     - name: shop-pods
 #       jwt: {issuer: kubernetes, subject: "system:serviceaccount:shop:*"} # a * at the end stands for anything
 #       tenants: [shop]
@@ -187,6 +187,11 @@ limits:
     # keep: ['{ status = error }', '{ traceDuration > 2s }']
     # keep_percent: 1 # and this percentage of all others; without either, nothing is thinned
     # erase: ['{ span.db.password != nil }'] # traces that are deleted at once, regardless of age
+    # archive_enabled: true # lets readers keep traces beyond the retention. Absent: only on an open node on loopback
+    # archive_age_max: 365d
+    # archive_traces_max: 500
+    # archive_bytes_max: 100MB
+    # saved_queries: [{name: Failed requests, query: '{ span:failed = true }', since: 6h}] # read-only for readers
     # redact: [{named: card-numbers}, {attribute: user.email, with: drop}] # applied before a span is stored
     # redact_disabled: [url-credentials] # default rules that are switched off; see docs/operate/redaction.md
     # prices: [{model: 'my-model*', input: 2.5, output: 10, cached_input: 1.25, cache_write: 3}] # of a million tokens, for llm:cost

@@ -49,6 +49,11 @@ fn run(command: Command) -> anyhow::Result<()> {
             runtime()?.block_on(commands::query::command(args, &mut std::io::stdout()))
         }
         Command::Query(args) => runtime()?.block_on(commands::query::command(args, unescaped)),
+        Command::Saved(command) if command.follows() => {
+            runtime()?.block_on(commands::saved::saved(command, &mut std::io::stdout()))
+        }
+        Command::Saved(command) => runtime()?.block_on(commands::saved::saved(command, unescaped)),
+        Command::Archive(command) => runtime()?.block_on(commands::saved::archive(command, out)),
         Command::Errors(args) => runtime()?.block_on(commands::errors::command(args, out)),
         Command::Incidents(args) => runtime()?.block_on(commands::incidents::command(args, out)),
         Command::Notify(args) => runtime()?.block_on(commands::incidents::notify(args, out)),

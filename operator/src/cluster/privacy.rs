@@ -22,6 +22,7 @@ pub(crate) fn role(role: AccessRole) -> Role {
         AccessRole::Read => Role::Read,
         AccessRole::Metrics => Role::Metrics,
         AccessRole::Admin => Role::Admin,
+        AccessRole::Save => Role::Save,
     }
 }
 
@@ -65,7 +66,8 @@ pub(super) fn first_problem(settings: &NodeSettings, section: &str) -> Option<(S
         .into_iter()
         .flatten()
         .chain(redaction::problems(settings))
-        .chain(queries);
+        .chain(queries)
+        .chain(settings.limits.saved_query_problems(query::parse));
     problems.find_map(|problem| Some((problem.field.strip_prefix(section)?.to_owned(), problem.message)))
 }
 
@@ -212,11 +214,11 @@ fn grant_problem(tenant: &TracingTenant, at: usize, hidden: &HiddenKeys<'_>) -> 
     if grant
         .roles
         .iter()
-        .any(|role| !matches!(role, AccessRole::Read | AccessRole::Write))
+        .any(|role| !matches!(role, AccessRole::Read | AccessRole::Write | AccessRole::Save))
     {
         return Some(Problem::new(
             format!("{place}.roles"),
-            "a tenant may grant only Read and Write",
+            "a tenant may grant only Read, Write and Save",
         ));
     }
     restriction_problem(&place, &grant.roles, grant.jwt.is_some(), &grant.restriction)

@@ -86,6 +86,9 @@ pub(super) fn problem(patch: &LimitsPatch) -> Option<String> {
     settings.limits.redact_key_file = Some("key".into());
     let (field, message) = privacy::first_problem(&settings, "limits.defaults.")?;
     let field = match field.as_str() {
+        "archive_age_max" => "retention.archive.maxAge",
+        "archive_bytes_max" => "retention.archive.maxBytes",
+        other if other.starts_with("saved_queries") => &other.replacen("saved_queries", "limits.savedQueries", 1),
         "ingest_rate" => "limits.ingestBytesPerSecond",
         "ingest_burst" => "limits.ingestBurstBytes",
         "trace_bytes_max" => "limits.maxTraceBytes",

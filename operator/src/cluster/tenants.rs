@@ -141,6 +141,7 @@ pub(crate) fn resolve(
         sampling_strategies: Some(written.sampling_strategies),
         redact: Vec::new(),
         redact_disabled: Some(written.redact_disabled),
+        saved_queries: written.saved_queries,
     };
     let mut defaults = match limits(&written) {
         Ok(patch) => Limits::default().patched(&patch),
@@ -177,6 +178,10 @@ pub(crate) fn resolve(
         cache_write: price.cache_write,
     }));
     defaults.erase = spec.retention.erase.clone().unwrap_or_default();
+    match super::saved::archive(spec.retention.archive.as_ref()) {
+        Ok(archive) => defaults = defaults.patched(&archive),
+        Err(problem) => problems.push(problem),
+    }
 
     let mut oldest_first: Vec<&Candidate> = lookups
         .candidates
@@ -346,6 +351,9 @@ pub(super) fn wanted(
     patch.retention = requested;
     patch.retention_bytes_max = budget(tenant.spec.retention.max_bytes.as_ref()).map(Some);
     let mut notes = clamp(&mut patch, defaults, spec);
+    let archive =
+        super::saved::archive(tenant.spec.retention.archive.as_ref()).map_err(|problem| problem.to_string())?;
+    notes.extend(super::saved::add_lowered(&archive, defaults, &mut patch));
     let in_effect = requested.unwrap_or(defaults.retention);
     if let Some(maximum) = longest_retention(spec).filter(|maximum| in_effect > *maximum) {
         patch.retention = Some(maximum);
@@ -437,7 +445,9 @@ fn limits(written: &TenantLimits) -> Result<LimitsPatch, (&'static str, String)>
     let burst = size("ingestBurstBytes", &written.ingest_burst_bytes)?;
     let range = written.max_search_range.as_ref().map(read).transpose();
     let classification = written.classification.as_ref().map(classification).transpose();
+    let declared = super::saved::declared(&written.saved_queries).map_err(|message| ("savedQueries", message))?;
     Ok(LimitsPatch {
+        saved_queries: (!declared.is_empty()).then_some(declared),
         ingest_rate: rate.map(Some),
         ingest_burst: burst.or_else(|| rate.map(|rate| rate.max(Limits::default().ingest_burst))),
         trace_bytes_max: size("maxTraceBytes", &written.max_trace_bytes)?,

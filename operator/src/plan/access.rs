@@ -109,6 +109,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
             .grants
             .iter_mut()
             .for_each(|grant| grant.remote_clusters.clear());
+        crate::cluster::saved::without_role_save(&mut settings);
     }
     let (have, of) = in_force(&settings, observed);
     let is_in_force = of > 0 && have == of;

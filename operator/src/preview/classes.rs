@@ -140,6 +140,8 @@ const TABLE: &[(&str, &str, Class)] = &[
     // Retention, limits and redaction are judged by the limits that each tenant ends up with.
     ("cluster.retention tenant.retention", "default erase keep keepPercent maxBytes thinAfter", Derived),
     ("cluster.retention", "deleteGrace maxBytesPerTenant maximum", Derived),
+    ("cluster.retention.archive tenant.retention.archive", "enabled maxAge maxBytes maxTraces", Derived),
+    ("cluster.limits.savedQueries tenant.limits.savedQueries config.limits.defaults.saved_queries", "id name query since views", Harmless),
     ("cluster.limits cluster.limits.maximum tenant.limits", "ingestBurstBytes ingestBytesPerSecond maxLiveTraces maxTraceBytes queryConcurrency", Derived),
     ("cluster.limits tenant.limits", "maxSearchRange redactDisabled", Derived),
     ("cluster.limits.sampling tenant.limits.sampling", "percent spansPerSecond", Derived),
@@ -304,6 +306,9 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("config.limits", "suspended_tenants", On(GainsItem, AccessEnds, "the spans of a tenant are refused until its TracingTenant is valid")),
     ("config.limits.defaults", "erase keep keep_percent redact_disabled retention retention_bytes_max thin_after", Derived),
     ("config.limits.defaults", "attribute_key_bytes_max attribute_value_bytes_max attributes_max events_max ingest_burst ingest_rate links_max live_traces_max trace_bytes_max trace_spans_max", MAY_REFUSE_SPANS),
+    ("config.limits.defaults", "archive_enabled", On(Becomes("true"), ProtectionEnds, "readers may keep traces beyond the retention")),
+    ("config.limits.defaults", "archive_age_max", On(Tightened, DataDeleted, "archived traces beyond the lower age")),
+    ("config.limits.defaults", "archive_bytes_max archive_traces_max", Harmless),
     ("config.limits.defaults", "attribute_oversize", On(Becomes("reject"), Unjudged, "spans with a long attribute are refused")),
     ("config.limits.defaults", "exemplars_max metrics_range_max metrics_series_max search_limit_max search_range_max spans_per_spanset_max tag_names_max tag_values_bytes_max", LIMITS_QUERIES),
     ("config.limits.defaults", "queries_concurrent_max queries_memory_max queries_queued_max query_bytes_max query_join_steps_max query_memory_max query_samples_max query_spans_max query_time_max", LIMITS_QUERIES),

@@ -164,7 +164,8 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
         message: problem.message,
     }));
     let patterns = redaction::problems(&settings).into_iter();
-    problems.extend(patterns.map(|problem| Problem::new(spec_field(&problem.field), problem.message)));
+    let texts = patterns.chain(settings.limits.saved_query_problems(query::parse));
+    problems.extend(texts.map(|problem| Problem::new(spec_field(&problem.field), problem.message)));
     if let Err(error) = settings.validate() {
         // Missing certificates are reported above, in terms of the resource.
         let other = error.problems().iter().filter(|problem| problem.field != "cluster.tls");
@@ -230,6 +231,9 @@ pub(super) fn spec_field(field: &str) -> String {
         ("limits.defaults.sampling_strategies", "spec.limits.samplingStrategies"),
         ("limits.defaults.sampling", "spec.limits.sampling"),
         ("limits.defaults.search_range_max", "spec.limits.maxSearchRange"),
+        ("limits.defaults.saved_queries", "spec.limits.savedQueries"),
+        ("limits.defaults.archive_age_max", "spec.retention.archive.maxAge"),
+        ("limits.defaults.archive_bytes_max", "spec.retention.archive.maxBytes"),
         ("retention.delete_grace", "spec.retention.deleteGrace"),
         ("span_metrics.interval", "spec.spanMetrics.interval"),
         ("span_metrics.tenant_label", "spec.spanMetrics.tenantLabel"),

@@ -36,8 +36,10 @@ cluster:
     keep: ["{ span:failed = true }"]
     keepPercent: 10
     erase: ["{ span.password != nil }"]
+    archive: {enabled: true, maxAge: 200d, maxTraces: 100, maxBytes: 50M}
   limits:
     redactKeySecretName: redact-key
+    savedQueries: &queries [{name: Failures, id: failures, query: "{ span:failed = true }", since: 6h, views: ["*"]}]
     redact: [{attribute: user.email}, {pattern: "pin-[0-9]+"}, {named: card-numbers}]
     prices: [{model: "*", input: 1, output: 2}]
     sampling: {percent: 50, spansPerSecond: 5000}
@@ -102,8 +104,9 @@ cluster:
     span_metrics: {defaults: {span_metrics: {dimension_mappings: [{name: route, source_labels: [http.route]}]}}}
 tenant:
   clusterRef: {name: main, namespace: tracing}
-  retention: {default: 60d, thinAfter: 16d, keep: ["{ span:failed = true }"], keepPercent: 20, erase: ["{ span.card != nil }"], maxBytes: 1Ti}
+  retention: {default: 60d, thinAfter: 16d, keep: ["{ span:failed = true }"], keepPercent: 20, erase: ["{ span.card != nil }"], maxBytes: 1Ti, archive: {enabled: false, maxAge: 100d, maxTraces: 50, maxBytes: 10M}}
   limits:
+    savedQueries: *queries
     ingestBytesPerSecond: 50M
     sampling: {percent: 20, spansPerSecond: 1000}
     samplingStrategies: *strategies

@@ -143,7 +143,7 @@ spec:
                           - message: "an entry has no value: set one, or remove the key"
                             rule: self.all(key, type(self[key]) == string)
                         roles:
-                          description: "Its permissions: Read, Write or both. Required. Change: live."
+                          description: "Its permissions: any of Read, Write and Save. Required. Change: live."
                           items:
                             description: A permission of a token.
                             enum:
@@ -151,8 +151,9 @@ spec:
                             - Read
                             - Metrics
                             - Admin
+                            - Save
                             type: string
-                          maxItems: 2
+                          maxItems: 3
                           minItems: 1
                           type: array
                         spans:
@@ -684,16 +685,43 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
                 x-kubernetes-validations:
-                - message: "redact has no value: set one, or remove the key"
+                - message: "redact or sampling has no value: set one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces),
                     has(self.maxSearchRange), has(self.maxTraceBytes), has(self.queryConcurrency), has(self.redact),
-                    has(self.redactDisabled)].filter(isSet, isSet))
+                    has(self.redactDisabled), has(self.sampling), has(self.samplingStrategies),
+                    has(self.savedQueries)].filter(isSet, isSet))
               retention:
                 description: How long spans are kept.
                 nullable: true
                 properties:
+                  archive:
+                    description: "Lower limits for its archived traces. Default: the cluster's. Change: live."
+                    properties:
+                      enabled:
+                        description: "Whether traces may be archived. Default: false; for a TracingTenant, the cluster's. Change: live."
+                        type: boolean
+                      maxAge:
+                        description: "How long an archived trace is kept. A lower value also applies to the traces that are already archived. Default: 365d for new traces. Change: live."
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        type: string
+                      maxBytes:
+                        description: "Size of a tenant's archived traces before compression. Default: 100M. Change: live."
+                        maxLength: 18
+                        pattern: >-
+                          ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
+                        type: string
+                      maxTraces:
+                        description: "Archived traces of a tenant. Default: 500. Change: live."
+                        format: int32
+                        maximum: 2000.0
+                        minimum: 1.0
+                        type: integer
+                    type: object
                   default:
                     description: "How long. Default: the cluster's retention.default; at most its retention.maximum. Change: live."
                     maxLength: 35
@@ -755,9 +783,9 @@ spec:
                   rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - message: "default or erase or keep or keepPercent or thinAfter has no value: set one, or remove the key"
                   rule: >-
-                    size(dyn(self)) == size([has(self.default), has(self.erase), has(self.keep),
-                    has(self.keepPercent), has(self.maxBytes), has(self.thinAfter)].filter(isSet,
-                    isSet))
+                    size(dyn(self)) == size([has(self.archive), has(self.default), has(self.erase),
+                    has(self.keep), has(self.keepPercent), has(self.maxBytes),
+                    has(self.thinAfter)].filter(isSet, isSet))
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:
@@ -1293,6 +1321,16 @@ spec:
                     description: Spans that the nodes have acknowledged, each since its start.
                     format: int64
                     type: integer
+                  sampledOutSpans:
+                    description: The part of receivedSpans that sampling at ingestion has dropped.
+                    format: int64
+                    type: integer
+                  samplingPercent:
+                    description: >-
+                      Percent of the tenant's traces that sampling at ingestion keeps now. A cluster
+                      has it only without multitenancy.
+                    format: double
+                    type: number
                   stored:
                     description: storedBytes with a unit, for display.
                     maxLength: 1024

@@ -18,6 +18,8 @@ use crate::{Access, AccessRequest, LOCKED, REFUSED, SALVAGE_HEADER, Sender, WOUL
 use api_error::{ApiError, Kind};
 use net::client_identity::Client;
 
+const AUTHOR_CHARS_MAX: usize = 200;
+
 /// Whether a request only sends spans, and so learns nothing about stored ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Intent {
@@ -200,6 +202,44 @@ impl Access {
             headers.insert(TENANT_HEADER, tenant);
         }
         Ok(is_ambient)
+    }
+
+    /// Checks the role `save` of a request that [`Access::authorize_request`] has authorized for reading. So a reader saves
+    /// under the view of all grants with the role `read`, whichever grant has the role `save`.
+    pub async fn authorize_save(
+        &self,
+        tenancy: &Tenancy,
+        client: &Client,
+        headers: &HeaderMap,
+    ) -> Result<(), ApiError> {
+        let request = AccessRequest {
+            roles: &[Role::Save],
+            port: "http",
+            client,
+            headers,
+        };
+        let check_tenant = |grant: &ActiveGrant| grant.check_readable(&tenancy.of_read(headers)?);
+        self.authorize(request, Intent::Other, check_tenant).await.map(drop)
+    }
+
+    /// The name under which an authorized reader saves, if [`Access::authorize_save`] would let them. Logs no refusal.
+    pub async fn author(&self, tenant: &TenantId, client: &Client, headers: &HeaderMap) -> Option<String> {
+        let anonymous = (!self.protects_reads()).then(|| "anonymous".to_owned());
+        let Some(policy) = self.policy.load_full() else {
+            return anonymous;
+        };
+        let (presented, now) = (credential::presented_token(headers, &policy.token_headers), self.now());
+        let Ok((grant, identity)) = verify_token(&policy, (presented, headers, client), &[Role::Save], now).await
+        else {
+            return anonymous;
+        };
+        let may_save =
+            grant.check(&[Role::Save], now).is_ok() && grant.check_readable(std::slice::from_ref(tenant)).is_ok();
+        let user = identity.map(|identity| identity.user_name.clone().unwrap_or_else(|| identity.subject.clone()));
+        let name = user
+            .filter(|name| !name.is_empty())
+            .unwrap_or_else(|| grant.name.clone());
+        (may_save || anonymous.is_some()).then(|| name.chars().take(AUTHOR_CHARS_MAX).collect())
     }
 
     /// Authorizes a request for the data of all tenants at once.

@@ -133,6 +133,10 @@ impl Denial {
             Self::Role(Role::Read) => ApiError::new(Kind::Forbidden, "credential may not read"),
             Self::Role(Role::Metrics) => ApiError::new(Kind::Forbidden, "credential may not see metrics"),
             Self::Role(Role::Admin) => ApiError::new(Kind::Forbidden, "credential may not administer"),
+            Self::Role(Role::Save) => ApiError::new(
+                Kind::Forbidden,
+                "credential may not save queries or archive traces: its grant needs the role `save`",
+            ),
             Self::Tenant => ApiError::new(Kind::Forbidden, "credential is not for that tenant"),
             Self::Views => ApiError::new(
                 Kind::Forbidden,

@@ -11,16 +11,18 @@ use settings::Role;
 use super::denial::Denial;
 use super::policy::ActiveGrant;
 
-const ROLES: [Role; 4] = [Role::Write, Role::Read, Role::Metrics, Role::Admin];
+const ROLES: [Role; 5] = [Role::Write, Role::Read, Role::Metrics, Role::Admin, Role::Save];
 
 #[derive(Debug)]
 pub(super) struct Identity {
     /// The subject of the JWT or certificate, for logs.
     pub(super) subject: String,
+    /// A JWT's verified address or its user name, which people know better than its subject.
+    pub(super) user_name: Option<String>,
     /// Whether grants by `email` were skipped because the JWT has no `email_verified`.
     pub(super) has_untrusted_email: bool,
     /// For each of [`ROLES`], the union of all grants with that role.
-    by_role: [Option<Arc<ActiveGrant>>; 4],
+    by_role: [Option<Arc<ActiveGrant>>; 5],
     first: Arc<ActiveGrant>,
     /// When the identity expires and must be verified again.
     until: Timestamp,
@@ -43,6 +45,7 @@ impl Identity {
         let ends = grants.iter().filter_map(|grant| grant.expires);
         Ok(Self {
             subject: subject.to_owned(),
+            user_name: None,
             has_untrusted_email: false,
             until: ends.fold(until, Timestamp::min),
             by_role: ROLES.map(|role| {

@@ -94,6 +94,8 @@ impl Verifier {
         }
         let mut identity = Identity::new(subject, grants, until, now)?;
         identity.has_untrusted_email = has_untrusted_email;
+        let mut names = ["email", "preferred_username"].into_iter();
+        identity.user_name = names.find_map(|name| Some(claims.get(name)?.as_str()?.to_owned()));
         let identity = Arc::new(identity);
         let verified = VerifiedJwt {
             identity: Arc::clone(&identity),

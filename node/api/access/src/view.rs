@@ -126,6 +126,21 @@ pub(crate) fn read_noted<T: DeserializeOwned>(name: &'static str, headers: &Head
     noted.unwrap_or(Ok(Vec::new())).map_err(|_| unknown())
 }
 
+/// A filter in the form that does not depend on its spacing.
+pub fn canonical_filter(filter: &str) -> String {
+    query::parse(filter).map_or_else(|_| filter.to_owned(), |parsed| parsed.to_string())
+}
+
+/// A digest that views share if their filters and hidden keys are the same, whatever the names and the order of their grants.
+pub fn digest(grants: &[GrantView]) -> String {
+    let parts = grants
+        .iter()
+        .map(|grant| (canonical_filter(&grant.spans), BTreeSet::from_iter(&grant.hide)));
+    let json = serde_json::to_vec(&BTreeSet::from_iter(parts)).expect("lists of text are JSON");
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &json);
+    digest.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Whether an authorized request has a view.
 pub fn is_noted(headers: &HeaderMap) -> bool {
     headers.contains_key(VIEW_HEADER)

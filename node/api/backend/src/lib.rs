@@ -13,6 +13,7 @@ pub mod ingest;
 pub mod partial_metrics;
 pub mod progress;
 pub mod querier;
+pub mod saved;
 
 use std::sync::Arc;
 

@@ -29,9 +29,10 @@ pub use search::stats::ScanStats;
 pub use search::trace::classified_trace::with_verdicts;
 use settings::retention_rules::RetentionRules;
 
-use crate::api_error::ApiError;
+use crate::api_error::{ApiError, Kind};
 use crate::partial_metrics::PartialMetrics;
 use crate::progress::OnProgress;
+use crate::saved;
 
 /// The tenants of a query: sorted, distinct, never empty.
 pub type Tenants = Arc<[TenantId]>;
@@ -467,7 +468,7 @@ pub trait Querier: Send + Sync + 'static {
         query: ValuesQuery,
         on_progress: OnProgress<ValuesAnswer>,
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>>;
-    /// The first `count_max` tenants after `after`, sorted, that have spans in blocks or live on this node.
+    /// The first `count_max` tenants after `after`, sorted, that have spans in blocks or live on this node, or saved work.
     fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId>;
     /// Sends the pieces of a Parquet file to `sink`, and none if there are no spans, as in this default. After an error the file
     /// lacks its footer.
@@ -481,6 +482,14 @@ pub trait Querier: Send + Sync + 'static {
     /// The times of the tenant's spans that have arrived since a cursor. Of the query's window, only the end counts: it is now.
     fn arrivals(&self, _query: ExportQuery, _since: u64) -> BoxFuture<'_, Result<Arrivals, ApiError>> {
         Box::pin(async { Ok(Arrivals::default()) })
+    }
+    /// The saved queries or archived traces that a reader may see. The default is that of an empty store.
+    fn saved_work(&self, _request: saved::ListRequest) -> BoxFuture<'_, Result<saved::Listing, ApiError>> {
+        Box::pin(async { Ok(saved::Listing::default()) })
+    }
+    /// Returns once the change is in the bucket. Cancel: the change may still be made.
+    fn change_saved_work(&self, _request: saved::ChangeRequest) -> BoxFuture<'_, Result<saved::Changed, ApiError>> {
+        Box::pin(async { Err(ApiError::new(Kind::NotFound, "this server has no node")) })
     }
     /// The usage report. The default is that of an empty store.
     fn usage(&self, _query: UsageQuery) -> BoxFuture<'_, usage::Report> {

@@ -24,6 +24,7 @@ import { el, hasModifier, replace, set, table } from './core/dom.js';
 import { clock, iso, isUtc, store, stored, zoneName } from './core/format.js';
 import { errorView } from './components/error_view.js';
 import { idIn, queryOf, seeksWords, typedOf } from './core/traceql.js';
+import { savedBar } from './saved/bar.js';
 
 /** @import { State } from './core/url_state.js' */
 
@@ -54,6 +55,7 @@ const MODULES = {
   incident: () => import('./incidents/record.js'),
   incidents: () => import('./incidents/incidents.js'),
   search: () => import('./search/search.js'),
+  saved: () => import('./saved/saved.js'),
   trace: () => import('./trace/trace.js'),
   file: () => import('./trace/file.js'),
   compare: () => import('./compare/compare.js'),
@@ -73,7 +75,7 @@ const SHORT_WINDOW_SECONDS = 3600;
 const PRELOAD_AFTER_MS = 8000;
 
 /** The screens that no window changes. */
-const TIMELESS = ['trace', 'compare', 'file', 'incident', 'status', 'usage'];
+const TIMELESS = ['trace', 'compare', 'file', 'incident', 'status', 'usage', 'saved'];
 
 /**
  * The screen that a URL names, and the parameters whose change reopens it.
@@ -95,6 +97,7 @@ function screenOf(state) {
   if (state.incidents !== undefined) return ['incidents', since, start, end];
   if (map !== undefined) return ['map', map, since, start, end];
   if (q !== undefined) return ['search', q, state.list, state.spss, since, start, end];
+  if (state.saved !== undefined) return ['saved', state.saved];
   if (state.instrumentation !== undefined) return ['instrumentation', service, state.namespace, since, start, end];
   if (state.peer !== undefined) return ['peer', state.peer, state.type, since, start, end];
   if (state.endpoint !== undefined) return ['endpoint', service, state.namespace, state.endpoint, since, start, end];
@@ -107,6 +110,7 @@ const queryBox = queryInput('Trace id, TraceQL or any value', submit, true);
 const environments = environmentPicker(byId('environment'));
 const drawClusters = clusterPicker(byId('clusters'));
 const agents = agentsLink(/** @type {HTMLElement} */ (document.querySelector('[data-screen=agents]')));
+const savedQueries = savedBar(byId('saved'));
 /** @param {string} text */
 const announce = (text) => void (byId('said').textContent = text);
 
@@ -176,6 +180,7 @@ async function draw() {
     restoreScroll();
     // The screen has asked for its counts by now, and the header may share them.
     await loading;
+    if (open === mine) savedQueries.load();
     if (open === mine) await environments.load();
     if (open === mine) agents.load();
   } catch (error) {
@@ -199,9 +204,9 @@ function frame(state, name) {
   /** @type {NodeListOf<HTMLAnchorElement>} */
   const links = document.querySelectorAll('[data-screen]');
   for (const link of links) {
-    const { q, map, errors, incidents, agents, instrumentation, status, usage } = parse(link.search);
+    const { q, map, errors, incidents, agents, instrumentation, status, usage, saved } = parse(link.search);
     // An open incident may have begun before the current window.
-    const own = incidents === undefined ? { q, map, errors, agents, instrumentation, status, usage } : { incidents, since: null };
+    const own = incidents === undefined ? { q, map, errors, agents, instrumentation, status, usage, saved } : { incidents, since: null };
     set(link, { href: href(own), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
   // A change within a screen must not overwrite what is being typed.
@@ -211,7 +216,8 @@ function frame(state, name) {
   drawClusters();
   environments.draw();
   agents.draw();
-  byId('share').hidden = trace !== undefined || ['status', 'usage', 'file'].includes(name);
+  savedQueries.draw(name);
+  byId('share').hidden = trace !== undefined || ['status', 'usage', 'file', 'saved'].includes(name);
   byId('window').hidden = TIMELESS.includes(name);
   byId('tenant').hidden = tenant === undefined;
   byId('tenant').value = tenant ?? '';
@@ -377,6 +383,7 @@ set(byId('ask'), { onsubmit: (event) => event.preventDefault() });
 set(byId('sign-out'), { onclick: signOut });
 addEventListener('token', showUser);
 addEventListener('token', () => showView().then(environments.load));
+addEventListener('token', () => loadSettings().then(savedQueries.load));
 // A link that differs only in its fragment does not load the document again.
 addEventListener('popstate', () => (takeTokenFromUrl() ? location.reload() : draw()));
 

@@ -117,6 +117,10 @@ files![
     "overview/trace_lists.js",
     "page.css",
     "peer/peer.js",
+    "saved/archive.js",
+    "saved/bar.js",
+    "saved/records.js",
+    "saved/saved.js",
     "search/breakdown.js",
     "search/builder.js",
     "search/column_chooser.js",
@@ -178,13 +182,15 @@ const DOCUMENT: &str = include_str!("../page/index.html");
 const BLOCKING_SCRIPT: &str = "theme.js";
 
 /// The modules of home, the map and a service's page, by the start of their paths. `start.js` preloads the other half later.
-const FIRST_MODULES: [&str; 7] = [
+const FIRST_MODULES: [&str; 9] = [
     "start.js",
     "core/",
     "components/",
     "overview/",
     "map/",
     "service/",
+    "saved/bar.js",
+    "saved/records.js",
     "trace/spans.js",
 ];
 
@@ -308,7 +314,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it.
-    const BYTES_MAX: usize = 520_000;
+    const BYTES_MAX: usize = 550_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

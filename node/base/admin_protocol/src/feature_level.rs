@@ -11,6 +11,8 @@ pub const SCANNERS: u32 = 5;
 pub const SAMPLING: u32 = 5;
 /// The level from which a program takes part in the flush of stopping nodes. Nothing is stored, so the ring need not have it.
 pub const ORDERLY_STOP: u32 = 5;
+/// The level from which readers save queries and archive traces.
+pub const SAVED_WORK: u32 = 5;
 
 #[cfg(test)]
 mod tests {

@@ -30,6 +30,8 @@ pub enum Kind {
     Forbidden,
     /// The resource does not exist.
     NotFound,
+    /// Read the resource again: somebody else has changed it.
+    Conflict,
     /// Use another method.
     WrongMethod,
     /// Use another port of this node.
@@ -68,12 +70,13 @@ pub struct ApiError {
 }
 
 impl Kind {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Rejected,
         Self::Protocol,
         Self::Unauthenticated,
         Self::Forbidden,
         Self::NotFound,
+        Self::Conflict,
         Self::WrongMethod,
         Self::Misdirected,
         Self::TooSlow,
@@ -99,6 +102,7 @@ impl Kind {
             Self::Unauthenticated => StatusCode::UNAUTHORIZED,
             Self::Forbidden => StatusCode::FORBIDDEN,
             Self::NotFound => StatusCode::NOT_FOUND,
+            Self::Conflict => StatusCode::CONFLICT,
             Self::WrongMethod => StatusCode::METHOD_NOT_ALLOWED,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::TooSlow => StatusCode::REQUEST_TIMEOUT,
@@ -131,6 +135,7 @@ impl Kind {
             Self::Unauthenticated => Code::Unauthenticated,
             Self::Forbidden => Code::PermissionDenied,
             Self::NotFound => Code::NotFound,
+            Self::Conflict => Code::Aborted,
             Self::WrongMethod | Self::Misdirected | Self::UnknownEncoding => Code::Unimplemented,
             Self::TooSlow | Self::TimedOut => Code::DeadlineExceeded,
             Self::TooLarge | Self::AnswerTooLarge | Self::Throttled => Code::ResourceExhausted,
@@ -150,6 +155,7 @@ impl Kind {
             Self::Unauthenticated => "unauthenticated",
             Self::Forbidden => "forbidden",
             Self::NotFound => "not_found",
+            Self::Conflict => "conflict",
             Self::WrongMethod => "wrong_method",
             Self::Misdirected => "misdirected",
             Self::TooSlow => "too_slow",

@@ -75,9 +75,11 @@ pub enum Role {
     Metrics,
     /// `/status/*`.
     Admin,
+    /// Saving queries and archiving traces, together with `read`.
+    Save,
 }
 
-named! { Role { Write = "write", Read = "read", Metrics = "metrics", Admin = "admin", } }
+named! { Role { Write = "write", Read = "read", Metrics = "metrics", Admin = "admin", Save = "save", } }
 
 /// The SHA-256 digest of a token, as 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -138,7 +140,7 @@ section! {
         /// Instead of `tenants`: the JWT claim that names them as a string or a list, such as `claim.teams`.
         #[serde(skip_serializing_if = "Option::is_none")]
         tenants_from: Option<String> = None,
-        /// `write`, `read`, `metrics`, `admin`.
+        /// `write`, `read`, `save`, `metrics`, `admin`.
         roles: Vec<Role> = Vec::new(),
         /// The spans that the role `read` shows: a TraceQL filter on resource attributes. In a grant with `jwt`, a literal
         /// `"{claim.NAME}"` stands for the values of a claim. Absent: all spans. Without a value: none.
@@ -326,7 +328,7 @@ impl Grant {
             }
         }
         if self.roles.is_empty() {
-            problems.add("roles", "must name one or more of write, read, metrics and admin");
+            problems.add("roles", "must name one or more of write, read, save, metrics and admin");
         }
         self.check_tenants(problems, is_multitenant);
         self.check_remote_clusters(problems);

@@ -41,6 +41,7 @@ pub mod remote_clusters;
 mod restart;
 pub mod retention_rules;
 pub mod sampling;
+pub mod saved;
 pub mod scanners;
 mod schema;
 mod section;

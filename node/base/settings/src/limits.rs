@@ -16,6 +16,7 @@ use crate::quantity::{ByteSize, Period};
 use crate::redaction::{self, NamedRule, RedactRule};
 use crate::retention_rules::{inherit_erase, inherit_keep};
 use crate::sampling::{self, IngestSampling, SamplingStrategy};
+use crate::saved::{self, DeclaredQuery};
 use crate::section::{limits, named, section};
 
 /// The minimum retention. A wrong unit ("14s" for "14d") would delete everything, and compaction cannot honour less than an
@@ -30,6 +31,9 @@ pub const QUERY_BYTES_LEAST: ByteSize = ByteSize::gib(2);
 pub const QUERY_SPANS_LEAST: u64 = 2_000_000_000;
 /// Most queries in `keep`, and in `erase`.
 pub const RULES_MAX: usize = 32;
+/// The default limits of a tenant's archive. Each snapshot of a backup has a copy of it.
+const ARCHIVE_TRACES: u32 = 500;
+const ARCHIVE_BYTES: ByteSize = ByteSize::mb(100);
 
 /// The handling of an attribute that is longer than allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -101,6 +105,19 @@ limits! {
         /// TraceQL searches; a trace that one of them finds is hidden at once and then removed from the bucket and the logs.
         /// A tenant's list applies together with the default one.
         erase: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
+        /// Whether readers with the role `save` may archive traces, which keeps them beyond `retention` and `thin_after`.
+        /// Absent: only on an open node that listens on loopback.
+        archive_enabled: Option<bool> = None => #[serde(skip_serializing_if = "is_unset")],
+        /// How long an archived trace is kept. A lower value also applies to the traces that are already archived. Absent: 365
+        /// days for new ones, while the others keep their time.
+        archive_age_max: Option<Period> = None => #[serde(skip_serializing_if = "is_unset")],
+        /// Archived traces, 2000 at most; beyond it archiving is refused.
+        archive_traces_max: u32 = ARCHIVE_TRACES => #[serde(skip_serializing_if = "is_default_archive_traces")],
+        /// OTLP bytes of all archived traces before compression; beyond it archiving is refused.
+        archive_bytes_max: ByteSize = ARCHIVE_BYTES => #[serde(skip_serializing_if = "is_default_archive_bytes")],
+        /// Saved queries that readers cannot change, each with `name`, `query` and optionally `id`, `since` and `views`. A
+        /// tenant's list adds to the default one.
+        saved_queries: Vec<DeclaredQuery> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// Prices of a million tokens for `llm:cost`, each with `model`, `input`, `output` and optionally `cached_input` and `cache_write`. The
         /// first whose `model` matches counts, and a tenant's list comes before the default one.
         prices: Vec<ModelPrice> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
@@ -154,6 +171,14 @@ limits! {
 /// Unset fields are not serialized, because the limits' hash must equal that of the last release.
 fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+fn is_default_archive_traces(traces: &u32) -> bool {
+    *traces == ARCHIVE_TRACES
+}
+
+fn is_default_archive_bytes(bytes: &ByteSize) -> bool {
+    *bytes == ARCHIVE_BYTES
 }
 
 fn is_any_range(range: &Period) -> bool {
@@ -453,6 +478,7 @@ impl Limits {
         sampling::check_strategies(&self.sampling_strategies, problems);
         prices::check(&self.prices, problems);
         self.classification.check(problems);
+        saved::check(self, problems);
         problems.at_least("search_range_max", self.search_range_max, Period::minutes(1));
         problems.at_least("metrics_range_max", self.metrics_range_max, Period::minutes(1));
     }

@@ -17,8 +17,8 @@ static VARIABLE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{[A-Z][A-Z0-
 
 const UNUSED_KEEP: &str =
     "keeps no trace beyond the retention: set thin_after to the present retention, and raise retention";
-const UNUSED_PINS: &str = "keeps no trace beyond the retention: set thin_after to the present retention, set keep_percent: 0 \
-    so that the other traces are deleted at that age, and raise retention";
+const UNUSED_PINS: &str = "keeps no trace beyond the retention: to keep one trace, archive it in the web UI or with \
+    `vivace archive add`";
 const LONE_THIN_AFTER: &str = "thins nothing, so all traces stay for the whole retention: set keep_percent: 0 to keep only \
     summaries and the traces that keep names, or add a search to keep";
 
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_for_keeping_one_trace_leads_to_thinning_and_is_not_repeated() {
+    fn a_rule_for_one_trace_gets_advice_until_it_keeps_that_trace() {
         let advice = |more: &str| {
             let text = format!(r#"limits: {{defaults: {{keep: ['{{ trace:id = "4bf9" }}'], {more}}}}}"#);
             let warnings = crate::parse(&text).unwrap().limits.thinning_warnings();

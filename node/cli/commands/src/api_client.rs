@@ -21,7 +21,7 @@ pub(super) fn escape(tag: &str) -> String {
 
 /// The flags that name a node's query API, and the tenant and credential for it.
 #[derive(Debug, Clone, Args)]
-pub(super) struct ApiArgs {
+pub struct ApiArgs {
     /// Address of the query API
     #[arg(long, env = "VIVACE_QUERY_URL", default_value = "http://127.0.0.1:3200")]
     url: String,
@@ -40,6 +40,13 @@ pub struct ClustersArg {
     /// Clusters to query: `all`, or their names with commas [default: only the cluster at --url]
     #[arg(long, env = "VIVACE_CLUSTERS", value_name = "NAMES")]
     clusters: Option<String>,
+}
+
+impl ClustersArg {
+    /// Names the clusters, unless the flag has.
+    pub(super) fn set_default(&mut self, names: Option<&str>) {
+        self.clusters = self.clusters.take().or(names.map(str::to_owned));
+    }
 }
 
 impl ApiArgs {

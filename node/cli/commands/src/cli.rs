@@ -39,6 +39,12 @@ pub enum Command {
     Load(super::load::LoadArgs),
     /// Query a node for traces, spans or metrics, and print the answer.
     Query(super::query::QueryArgs),
+    /// List and run the queries that readers have saved.
+    #[command(subcommand)]
+    Saved(super::saved::SavedCommand),
+    /// Keep a trace beyond retention and thinning, or list those that are kept.
+    #[command(subcommand)]
+    Archive(super::saved::ArchiveCommand),
     /// Find the root causes of changes in the last hour, or in a time range that you give.
     Changes(super::changes::ChangesArgs),
     /// List the recorded incidents, or print the report of one.
@@ -78,7 +84,7 @@ pub enum Command {
     CopyBlocks(super::copy_blocks::CopyBlocksArgs),
     /// Delete a cluster's objects from the bucket, after the last node was stopped permanently.
     Purge(super::purge::PurgeArgs),
-    /// Dry-run keep and erase rules before enabling them, or print the rule that keeps a trace.
+    /// Dry-run keep and erase rules before enabling them.
     Retention(super::retention::RetentionArgs),
     /// Try rules of redaction on stored spans
     Redact(super::redact::RedactArgs),
@@ -247,6 +253,7 @@ fn problems(settings: &NodeSettings) -> Result<Vec<Problem>, SettingsError> {
         Err(error) => return Err(error),
     };
     problems.extend(settings.limits.query_problems(query::TraceSelector::parse));
+    problems.extend(settings.limits.saved_query_problems(query::parse));
     problems.extend(redaction::problems(settings));
     problems.extend(settings.start_problems());
     let field = "log.level";

@@ -29,6 +29,7 @@ pub mod rebuild;
 pub mod redact;
 pub mod retention;
 pub mod salvage;
+pub mod saved;
 pub mod scanner;
 mod server_verifier;
 pub mod survey;

@@ -32,8 +32,8 @@ enum Action {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Print the `keep` rule that preserves a trace beyond thin_after. If keep has only such rules, also set keep_percent: 0, or
-    /// all traces stay
+    /// Print the `keep` rule that preserves a trace beyond thin_after. `vivace archive add` needs no change of the settings
+    #[command(hide = true)]
     Keep {
         /// Id of the trace to keep
         trace_id: String,

@@ -33,6 +33,8 @@ pub enum RoleName {
     Write,
     /// Run queries
     Read,
+    /// Save queries and archive traces, together with read
+    Save,
     /// See /metrics
     Metrics,
     /// See /status
@@ -44,6 +46,7 @@ impl From<RoleName> for Role {
         match name {
             RoleName::Write => Self::Write,
             RoleName::Read => Self::Read,
+            RoleName::Save => Self::Save,
             RoleName::Metrics => Self::Metrics,
             RoleName::Admin => Self::Admin,
         }

@@ -167,6 +167,7 @@ pub async fn unapplied_erase(context: &NodeContext) -> Option<&'static str> {
 /// and the rules that cannot apply, unless [`NodeContext::are_rules_checked`].
 pub fn check_rules(settings: &NodeSettings, are_rules_checked: bool) -> Result<(), SettingsError> {
     let mut problems = settings.limits.query_problems(query::TraceSelector::parse);
+    problems.extend(settings.limits.saved_query_problems(query::parse));
     problems.extend(redaction::problems(settings));
     if !are_rules_checked {
         problems.extend(redaction::refusals(settings));

@@ -34,6 +34,7 @@
 //! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
 //! | checks of the prefix's owner; following, recording and backing up of [`storage::policies`] and `storage::stored_access` | nothing | open | stop token |
 //! | the schedule of [`storage::backups`] | two parts of each object that it copies | open, with `backup` | stop token |
+//! | upkeep of [`saved`] work on the ring's leader, and one task per commit of it | the tenants' indexes | open; a change | stop token; the write ends |
 //! | detection of [`incidents`], one task per receiver of notifications, and the check of those | the journals | open | stop token |
 //! | following the [`sampling`] records; on the ring's leader, the controllers of rates and of strategies | nothing | open | stop token |
 //! | merges, repairs, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
@@ -56,6 +57,7 @@ pub mod platform;
 mod read;
 mod retention_rules;
 mod sampling;
+mod saved;
 pub mod scanner;
 mod storage;
 mod write;
@@ -166,6 +168,7 @@ impl Node {
             background.spawn(|stop| memory::keep_queries_within(queries, budget, stop));
         }
         read.reader.watch_incidents(&background);
+        read.reader.keep_saved_work_tidy(&background);
         memory_gauges::register(&context, &storage, &read);
         membership.serve_shards(&storage, &write, &read, &background);
         sampling::start(&context, &membership.ring, &storage.shards, &read.reader, &background).await;

@@ -2,6 +2,7 @@
 //! results.
 
 mod answers;
+mod archive;
 mod capacity;
 mod compare;
 mod corrections;
@@ -19,6 +20,7 @@ mod pins;
 mod query_snapshot;
 pub(crate) mod reader;
 mod rule_host;
+mod saved_work;
 pub(crate) mod scan_peers;
 mod scan_service;
 mod scanners;

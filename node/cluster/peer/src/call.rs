@@ -178,6 +178,7 @@ calls! {
 
     GetLag {} -> Vec<(NodeId, u32)> = Request::Behind, Response::Behind(lag) => lag;
     GetDiskUsage {} -> DiskUsage = Request::DiskUsage, Response::DiskUsage(usage) => usage;
+    ChangeSavedWork { request: Bytes } -> Bytes = Request::SavedWork(request), Response::SavedWork(changed) => changed;
     GetErasure {} -> Bytes = Request::Erasure, Response::Erasure(report) => report;
     CoordinateStop { request: Bytes } -> Bytes = Request::Stop(request), Response::Stop(response) => response;
     GetReceived { tenants: Vec<TenantId> } -> Vec<(TenantId, Received)>

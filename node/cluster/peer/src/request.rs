@@ -59,6 +59,8 @@ pub enum PeerRequest {
     Erasure,
     /// To any member: whether it is stopping, and a pause of writes for the last flush. JSON (`datastore::orderly_stop`).
     Stop(Bytes),
+    /// To the ring's leader: make this [`backend::saved::ChangeRequest`], as JSON.
+    SavedWork(Bytes),
     /// To the ring's leader: run this [`admin_protocol::Command`], as JSON.
     AdminCommand(Bytes),
     /// To any member: its admin status. The ring's leader has the status of the whole cluster.
@@ -109,6 +111,8 @@ pub enum PeerResponse {
     Erasure(Bytes),
     /// Whether the callee is stopping, and the generations that it has flushed, as JSON.
     Stop(Bytes),
+    /// A [`backend::saved::Changed`], as JSON.
+    SavedWork(Bytes),
     /// An [`admin_protocol::NodeStatus`], as JSON.
     AdminStatus(Bytes),
     /// The number of lagging shard replicas, by node.
@@ -175,6 +179,10 @@ impl PeerRequest {
             Self::Behind => out.put_u8(7),
             Self::DiskUsage => out.put_u8(45),
             Self::Erasure => out.put_u8(55),
+            Self::SavedWork(request) => {
+                out.put_u8(90);
+                out.put_slice(request);
+            }
             Self::AdminCommand(command) => {
                 out.put_u8(60);
                 out.put_slice(command);
@@ -269,6 +277,7 @@ impl PeerRequest {
             45 => Self::DiskUsage,
             55 => Self::Erasure,
             60 => Self::AdminCommand(reader.rest()),
+            90 => Self::SavedWork(reader.rest()),
             61 => Self::AdminStatus,
             80 => Self::Stop(reader.rest()),
             50 => Self::Received(reader.tenants()?),
@@ -352,6 +361,10 @@ impl PeerResponse {
             Self::Sampling(report) => {
                 out.put_u8(51);
                 out.put_slice(report);
+            }
+            Self::SavedWork(response) => {
+                out.put_u8(90);
+                out.put_slice(response);
             }
             Self::Stop(response) => {
                 out.put_u8(80);
@@ -467,6 +480,7 @@ impl PeerResponse {
             9 => Self::ScanResult(reader.rest()),
             55 => Self::Erasure(reader.rest()),
             51 => Self::Sampling(reader.rest()),
+            90 => Self::SavedWork(reader.rest()),
             61 => Self::AdminStatus(reader.rest()),
             80 => Self::Stop(reader.rest()),
             50 => Self::Received(

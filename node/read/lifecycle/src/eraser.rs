@@ -2,7 +2,7 @@
 //! which leases the reading and writing of blocks to all nodes.
 //!
 //! ```text
-//! count the matches ─► judge the settled suspects ─► tombstones ─► rewrite their blocks
+//! count the matches ─► judge the settled suspects ─► tombstones ─► rewrite their blocks ─► [`crate::archive`]
 //!       ─► when none is left, record the objects that may still have their bytes ([`crate::shared_objects`])
 //!       ─► rewrite the word indexes that have their words ([`crate::stale_words`])
 //!       ─► move other blocks out of those objects ─► wait until retention and the garbage collector delete the objects
@@ -29,7 +29,9 @@ use crate::erasures::{Erasures, Findings};
 use crate::probes::probe;
 use crate::stale_words::StaleWords;
 use crate::verdicts::{self, Holder, Verdicts};
-use crate::{HOUR_NANOS, Host, classification_of, is_large, pause, percent, shared_objects, sorted, tombstones};
+use crate::{
+    HOUR_NANOS, Host, archive, classification_of, is_large, pause, percent, shared_objects, sorted, tombstones,
+};
 
 /// While new matches keep arriving, the filters of all blocks are read this often, for the verdicts on suspects.
 const FULL_PROBE_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -81,6 +83,8 @@ struct Progress {
     deleting: Vec<String>,
     /// Suspects that match none of them as a whole, ascending.
     spared: Vec<TraceId>,
+    /// Whether the tenant has ever archived a trace.
+    has_archive: bool,
     clean: Option<Clean>,
 }
 
@@ -96,6 +100,8 @@ struct Clean {
     were_deleted: bool,
     /// A revision of the catalog in which those objects hold no block.
     vacated_at: Option<u64>,
+    /// A revision of the catalog from which on the archive holds no match.
+    archive_clean_at: u64,
     copies: BucketCopies,
 }
 
@@ -148,7 +154,11 @@ impl Eraser {
         let tenants = view.tenants().map(|(tenant, _)| tenant).chain(&erasing);
         let in_effect = tenants.flat_map(|tenant| {
             let queries = limits.erase_rules(tenant.as_str());
-            [wait_key(tenant, &queries), soft_delete_key(tenant, &queries)]
+            [
+                wait_key(tenant, &queries),
+                soft_delete_key(tenant, &queries),
+                archive::wait_key(tenant, &queries),
+            ]
         });
         waits.keep_only(waits::Cause::Erasure, in_effect);
         let mut round = Round {
@@ -176,12 +186,13 @@ impl Eraser {
                     ..Progress::default()
                 };
             }
-            let reason = match round.list_holders(&tenant, &findings, progress).await {
-                Some(reason) => Some(reason),
-                None => round.wait_for_objects(&tenant, &findings, progress).await,
-            };
+            let mut reason = round.list_holders(&tenant, &findings, progress).await;
+            let of_archive = round.clear_archive(&tenant, &findings, progress).await;
+            if reason.is_none() && of_archive.is_none() {
+                reason = round.wait_for_objects(&tenant, &findings, progress).await;
+            }
             let reason = reason.map(|reason| failures.remove(&tenant).unwrap_or(reason));
-            let reason = [paused, reason]
+            let reason = [paused, reason, of_archive]
                 .into_iter()
                 .flatten()
                 .reduce(|one, other| format!("{one}; {other}"));
@@ -419,6 +430,45 @@ impl Round<'_> {
         ))
     }
 
+    /// Deletes the matches among the archived traces. Returns why the archive is not clean, if it is not.
+    async fn clear_archive(&self, tenant: &TenantId, findings: &Findings, progress: &mut Progress) -> Option<String> {
+        // A view's copy may lack the span that has matched, so the verdict on the stored trace counts too.
+        let erased = tombstones::erased(&self.view, tenant, &findings.queries);
+        let certain = Vec::from_iter(progress.deleting.iter().filter_map(|query| findings.certain.get(query)));
+        let is_erased = |trace: &TraceId| {
+            sorted::contains(&erased, trace) || certain.iter().any(|traces| sorted::contains(traces, trace))
+        };
+        let matches = match self.host.search_archive(tenant, &progress.deleting, &is_erased).await {
+            Ok(matches) => matches?,
+            Err(error) => {
+                tracing::warn!(%tenant, "erasure: the archive cannot be searched: {error:#}");
+                return Some("the archived traces cannot be searched; the leader's log has the error".to_owned());
+            }
+        };
+        progress.has_archive = true;
+        let key = archive::wait_key(tenant, &findings.queries);
+        // A mistaken query must not empty the archive while it can still be withdrawn for the blocks.
+        let is_delayed = archive::must_wait(self.host, self.waits, key, &matches)
+            || self.waits.has_begun(wait_key(tenant, &findings.queries));
+        if matches.copies.is_empty() {
+            return None;
+        }
+        progress.clean = None;
+        self.waits.end(soft_delete_key(tenant, &findings.queries));
+        let is_current = self.host.limits().erase_rules(tenant.as_str()) == findings.queries;
+        let state = if is_delayed {
+            "a deletion this large waits for retention.large_drop_wait"
+        } else if progress.before.is_none() || !is_current {
+            "their deletion starts with the next run of retention"
+        } else if let Err(error) = self.host.delete_archived(tenant, &matches.copies).await {
+            tracing::warn!(%tenant, "erasure: archived traces stay: {error:#}");
+            "their deletion has failed; the leader's log has the error"
+        } else {
+            "they are being deleted"
+        };
+        Some(format!("{} archived traces are hidden: {state}", matches.copies.len()))
+    }
+
     /// Whether the deletion of `traces` waits. A count that is partial, as after a restart, ends no wait.
     fn must_wait(&self, tenant: &TenantId, findings: &Findings, traces: u64, is_partial: bool) -> bool {
         let key = wait_key(tenant, &findings.queries);
@@ -492,6 +542,13 @@ impl Round<'_> {
         let (clean, epoch) = (&mut progress.clean, findings.epoch);
         let (view, now) = (&self.view, self.host.catalog().now());
         let Some(clean) = clean.as_mut().filter(|clean| clean.epoch == epoch && now.is_trusted) else {
+            let archive_clean_at = match progress.has_archive {
+                true => match archive::advance_revision(self.host).await {
+                    Ok(revision) => revision,
+                    Err(reason) => return Some(reason),
+                },
+                false => 0,
+            };
             let tainted = Arc::clone(self.tainted.get_or_insert_with(|| {
                 let pending = view.pending().map(|pending| pending.object.id);
                 Arc::new(pending.chain(shared_objects::partly_used(view)).collect())
@@ -503,7 +560,8 @@ impl Round<'_> {
                 words: StaleWords::new(Arc::clone(view), now.unix_nanos),
                 were_deleted: false,
                 vacated_at: None,
-                copies: BucketCopies::new(!progress.wanted.is_empty()),
+                archive_clean_at,
+                copies: BucketCopies::new(!progress.wanted.is_empty() || progress.has_archive),
             });
             return Some("no block holds a match; waiting for live spans and replaced objects".to_owned());
         };
@@ -546,7 +604,13 @@ impl Round<'_> {
                 .await
             {
                 Some(reason) => Some(reason),
-                None => wait_for_backups(self.host, clean.vacated_at.unwrap_or(u64::MAX)).await,
+                None => {
+                    wait_for_backups(
+                        self.host,
+                        clean.vacated_at.unwrap_or(u64::MAX).max(clean.archive_clean_at),
+                    )
+                    .await
+                }
             }
         }
     }

@@ -19,11 +19,12 @@
 //! - Only the leader commits a rewrite, by its own rules and safeguards, whichever node wrote the block.
 //! - Thinning changes no count of a summary, but drops the names that no kept span has. Erased spans leave the summary of a
 //!   block that is not thinned.
-//! - Erasure is reported as done only when no object, no log and no cache holds a matched span.
+//! - Erasure is reported as done only when no object, no archive, no log and no cache holds a matched span.
 //! - An erasure whose queries are lost before that shows nothing and deletes nothing, and keeps its tombstones.
 //!
 //! Out of scope: deleting blocks past their retention (`shard::deletion::retention`), timers and the log's files (`datastore`).
 
+mod archive;
 mod bucket_copies;
 mod eraser;
 mod erasures;
@@ -57,6 +58,7 @@ use settings::{LimitSettings, RetentionSettings};
 use shard::cataloging::catalog_client::CatalogClient;
 use shard::indexes::long_traces::LongTraces;
 
+pub use self::archive::ArchiveMatches;
 pub use self::eraser::{Eraser, Erasure};
 pub use self::erasures::{ErasureStatus, Erasures, Hiding, MatchedTimes};
 pub use self::jobs::RuleJobs;
@@ -108,6 +110,19 @@ pub trait Host: Send + Sync {
     /// Whether a stored incident of the tenant may quote erased spans.
     fn has_quoting_incident<'a>(&'a self, _: &'a TenantId) -> BoxFuture<'a, anyhow::Result<bool>> {
         Box::pin(async { Ok(false) })
+    }
+    /// The tenant's archived copies that `queries` match, or whose trace `is_erased`. `None` if it has never had an archive.
+    fn search_archive<'a>(
+        &'a self,
+        _: &'a TenantId,
+        _queries: &'a [String],
+        _is_erased: &'a (dyn Fn(&TraceId) -> bool + Sync),
+    ) -> BoxFuture<'a, anyhow::Result<Option<ArchiveMatches>>> {
+        Box::pin(async { Ok(None) })
+    }
+    /// Deletes the [`ArchiveMatches::copies`].
+    fn delete_archived<'a>(&'a self, _: &'a TenantId, _copies: &'a [String]) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async { Ok(()) })
     }
     /// A query context with a fresh budget that limits only memory.
     fn background_context(&self) -> QueryContext;

@@ -146,6 +146,11 @@ impl View {
         self.has_outlines
     }
 
+    /// The grants, sorted and distinct.
+    pub fn written(&self) -> &[WrittenGrant] {
+        &self.written
+    }
+
     /// A text that only equal views share.
     pub fn cache_key(&self) -> String {
         format!("{:?} {}", self.written, self.has_outlines)
@@ -176,7 +181,7 @@ impl View {
     }
 
     /// Whether any grant hides the attribute with this key.
-    pub(crate) fn hides(&self, key: &str) -> bool {
+    pub fn hides(&self, key: &str) -> bool {
         (self.showing(key).count_ones() as usize) < self.grants.len()
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Blocks are read concurrently, so a lookup in many blocks takes no longer than the slowest read.
 
+pub mod archived_trace;
 pub mod classified_trace;
 mod lookup;
 pub mod viewed_trace;

@@ -26,6 +26,8 @@ const WITHOUT_SPANS: &[&str] = &[
     "/status/tenants", "/status/usage", "/status/version", "/ui/{revision}/{file}",
     // Only another cluster calls the second, and the end-to-end tests check that its gaps arrive there.
     "/api/clusters", "/api/remote/v1/query",
+    // A change is refused if the trace to archive has a gap.
+    "/api/saved", "/api/saved/change",
     // It reports the stored incidents while detection fails.
     "/metrics/changes",
 ];

@@ -70,6 +70,7 @@ mod resharding;
 mod restore;
 mod revision;
 mod sampling_rates;
+mod saved_work;
 mod scanners;
 mod shown_and_found;
 mod sign_in;

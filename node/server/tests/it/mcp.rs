@@ -228,6 +228,9 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
             "check-instrumentation",
             "get-attribute-names",
             "get-attribute-values",
+            "list-saved-queries",
+            "run-saved-query",
+            "list-archived-traces",
             "list-clusters",
             "docs-traceql",
             "docs-config"

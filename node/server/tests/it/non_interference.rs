@@ -38,6 +38,8 @@ fn with_view(settings: &mut settings::NodeSettings) {
     ));
     let more = more.unwrap();
     (settings.query, settings.access) = (more.query, more.access);
+    let declared = settings::parse("limits: {defaults: {saved_queries: [{name: all, query: '{ }', views: ['*']}]}}");
+    settings.limits.defaults.saved_queries = declared.unwrap().limits.defaults.saved_queries;
 }
 
 fn draw<T>(runner: &mut TestRunner, strategy: impl Strategy<Value = T>) -> T {

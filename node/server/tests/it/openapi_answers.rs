@@ -189,6 +189,7 @@ async fn every_json_answer_has_its_fields_in_the_openapi_document() {
     ask_for_incidents(&mut audit, &node).await;
     ask_as_mcp_client(&mut audit, &node).await;
     ask_for_status(&mut audit, &node).await;
+    ask_for_saved_work(&mut audit).await;
     node.stop().await;
     ask_without_blocks(&mut audit, data.path()).await;
     sign_in(&mut audit).await;
@@ -410,6 +411,35 @@ async fn ask_for_status(audit: &mut Audit, node: &Running) {
     let status = node.json("/admin/v1/status").await;
     let finalize = json!({"command": "finalize", "format": status["formats"]});
     audit.check(post(node.http, "/admin/v1/command", &finalize)).await;
+}
+
+/// The records of a reader with a view.
+async fn ask_for_saved_work(audit: &mut Audit) {
+    let data = tempfile::tempdir().unwrap();
+    let settings = "access: {grants: [{name: a, anonymous: true, roles: [read, write, save], hide: [b]}]}\n\
+                    limits: {defaults: {archive_enabled: true, saved_queries: [{name: a, query: '{ }', views: ['*']}]}}";
+    let node = start_with(data.path(), settings).await;
+    let span = root(1, 2, now_unix_nanos());
+    let spans = traces("cart", &[span]);
+    audit.check(post(node.otlp_http, "/v1/traces", &spans)).await;
+    for change in [
+        json!({"action": "createQuery", "name": "b", "query": "{ }", "since": "1h", "layout": {"sort": "took"}}),
+        json!({"action": "archiveTrace", "traceId": "1"}),
+    ] {
+        let schemas = &audit.document["components"]["schemas"];
+        let of_request = checker::check(
+            schemas,
+            &json!({"$ref": "#/components/schemas/SavedChange"}),
+            &change,
+            "",
+        );
+        audit.schemas.extend(of_request.unwrap());
+        audit.check(post(node.http, "/api/saved/change", &change)).await;
+    }
+    for path in ["/api/saved", "/api/saved?kind=traces"] {
+        audit.check(get(node.http, path)).await;
+    }
+    node.stop().await;
 }
 
 /// Partial answers.

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::stores::now_seconds;
 
 /// The routes that read no stored span.
-pub(crate) const WITHOUT_SPANS: [&str; 37] = [
+pub(crate) const WITHOUT_SPANS: [&str; 42] = [
     "/",
     "/ui/{revision}/{file}",
     "/admin/v1/command",
@@ -22,6 +22,7 @@ pub(crate) const WITHOUT_SPANS: [&str; 37] = [
     "/api/file",
     "/api/mcp",
     "/api/openapi.json",
+    "/api/saved",
     "/api/sign-in",
     "/api/sign-in/token",
     "/api/status/buildinfo",
@@ -50,6 +51,11 @@ pub(crate) const WITHOUT_SPANS: [&str; 37] = [
     "docs-config",
     "docs-traceql",
     "list-clusters",
+    "list-archived-traces",
+    "list-saved-queries",
+    // These two run a trace lookup and another tool, which are measured.
+    "/api/saved/change",
+    "run-saved-query",
 ];
 const TRACE: &str = "00000000000000000000000000000001";
 const OTHER_TRACE: &str = "00000000000000000000000000000002";

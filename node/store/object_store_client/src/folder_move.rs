@@ -22,7 +22,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{Error, ObjectStore, ObjectStoreExt as _};
-use shard::store::{Store, claims};
+use shard::store::{SAVED_INDEX, Store, claims};
 use tokio::io::AsyncWriteExt as _;
 
 /// The folders of blocks, trace-id indexes and catalog checkpoints.
@@ -163,8 +163,8 @@ impl<'a> FolderMove<'a> {
         let listed = present.keys().map(Path::to_string).collect();
         let deleted = self.store().absent(listed).await?;
         present.retain(|key, _| !deleted.contains(key.as_ref()));
-        // Objects never change.
-        missing.retain(|key, size| present.remove(key) != Some(*size));
+        // An index of saved work may change and keep its size. Blocks never change.
+        missing.retain(|key, size| present.remove(key) != Some(*size) || key.filename() == Some(SAVED_INDEX));
         let source = &source;
         let copies = stream::iter(missing).map(|(key, size)| async move {
             let is_copied = self.copy_one(source, &key, size).await;

@@ -17,6 +17,7 @@
 //! <prefix>/catalog/reserve/<number>                          reserved space ([`crate::deletion::retention::reserve`])
 //! <prefix>/catalog/restore.json                              the origin of a restored cluster ([`crate::recovery::restore`])
 //! <prefix>/catalog/policies.json                             the tenants' last retention and redaction
+//! <prefix>/catalog/saved/<tenant>/…                          saved queries and archived traces (`datastore::saved`)
 //! ```
 //! Keys of data are never reused and their objects are immutable, so an upload needs no precondition and may be repeated.
 
@@ -60,6 +61,10 @@ pub(crate) const IMPORTED_PREFIX: &str = "blocks/imported=";
 pub const POLICIES_KEY: &str = "catalog/policies.json";
 /// Holds the files of the crate `incidents`.
 pub const INCIDENTS_FOLDER: &str = "incidents";
+/// Has a folder for each tenant with saved queries or archived traces.
+pub const SAVED_FOLDER: &str = "catalog/saved";
+/// The name of the index in a tenant's folder below [`SAVED_FOLDER`].
+pub const SAVED_INDEX: &str = "index.json";
 
 /// The object's ETag, if the store returns one.
 pub type Tag = Option<Arc<str>>;
@@ -344,6 +349,44 @@ impl Store {
             }
             Err(source) => Err(Error::store(CREATE, &path)(source)),
         }
+    }
+
+    /// Reads an object that changes, with its ETag; `None` if it does not exist.
+    pub async fn get_tagged(&self, key: &str) -> Result<Option<(Bytes, Tag)>> {
+        let path = self.path(key);
+        let read = async {
+            let found = self.inner.get(&path).await?;
+            let tag = found.meta.e_tag.as_deref().map(Arc::from);
+            Ok((found.bytes().await?, tag))
+        };
+        match read.await {
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            read => read.map(Some).map_err(Error::store("read", &path)),
+        }
+    }
+
+    /// Replaces what [`Store::get_tagged`] has read, unless the object has changed since. Returns whether it was written.
+    ///
+    /// A store may ignore or refuse the condition, so there must be one writer. The condition only stops a late request of the
+    /// former one.
+    pub async fn replace(&self, key: &str, read: Option<&(Bytes, Tag)>, body: Bytes) -> Result<bool> {
+        let mode = read.map_or(PutMode::Create, |(_, tag)| {
+            PutMode::Update(object_store::UpdateVersion {
+                e_tag: tag.as_deref().map(str::to_owned),
+                version: None,
+            })
+        });
+        let path = self.path(key);
+        let conditional = self.inner.put_opts(&path, body.clone().into(), mode.into());
+        if conditional.await.is_ok() {
+            return Ok(true);
+        }
+        let current = self.get_optional(key).await?;
+        if current.as_ref() != read.map(|(bytes, _)| bytes) {
+            // The request may have succeeded before the client repeated it.
+            return Ok(current == Some(body));
+        }
+        self.upload(key, body).await.map(|_| true)
     }
 
     /// Reads an entire object.

@@ -4,5 +4,6 @@ mod admin;
 mod ingest;
 pub(super) mod openapi;
 mod retention;
+mod saved;
 pub(super) mod status;
 mod usage;

@@ -101,7 +101,8 @@ async fn serve_route(
 ) -> Result<Response<ApiBody>, ApiError> {
     let handler = route.handler(&head.method)?;
     let wants_gzip = compression::wants_gzip(&head.headers);
-    api.authorize_route(route, head, &body.client()).await?;
+    let client = body.client();
+    api.authorize_route(route, head, &client).await?;
     if !route.serves_views() && access::view::is_noted(&head.headers) {
         return Err(beyond_view(route.pattern));
     }
@@ -110,6 +111,7 @@ async fn serve_route(
         headers: &head.headers,
         query: long_query.or(head.uri.query()),
         arguments,
+        client: &client,
         previews: head.extensions.get(),
     };
     let reply = match handler {
@@ -179,6 +181,9 @@ async fn read_call(api: &Api, head: &mut request::Parts, body: Received) -> Resu
 
 impl Api {
     async fn authorize_route(&self, route: &Route, head: &mut request::Parts, client: &Client) -> Result<(), ApiError> {
+        if route.roles == [Role::Save] {
+            return self.authorize_save(head, client).await;
+        }
         let reads_all_tenants =
             route.covers_all_tenants && self.tenancy.is_multitenant() && self.tenancy.named(&head.headers)?.is_none();
         match reads_all_tenants {

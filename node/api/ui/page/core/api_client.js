@@ -69,7 +69,8 @@ export class ApiError extends Error {
 }
 
 /**
- * Fetches JSON from the node. `lack` and `codes` are added as the reasons for a partial answer, and `cursor` for the next page.
+ * Fetches JSON from the node. `lack` and `codes` are added as the reasons for a partial answer, `cursor` for the next page,
+ * and `stepSeconds` for a metrics query.
  * @param {string} path as in `/api/search`
  * @param {Record<string, string | number | undefined>} [params]
  * @param {unknown} [body] sent with POST: a file as it is, anything else as JSON
@@ -135,6 +136,7 @@ function answerOf(text, { headers, status }, parse) {
       lack,
       codes: headers.get('X-Vivace-Partial-Code')?.split(', ') ?? [],
       advice: headers.get('X-Vivace-Advice'),
+      stepSeconds: Number(headers.get('X-Vivace-Step')),
       cursor: headers.get('X-Vivace-Cursor'),
     });
   } catch {

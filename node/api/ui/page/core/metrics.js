@@ -3,6 +3,7 @@
 import { fetchJson } from './api_client.js';
 import { percentOf } from './previews.js';
 import { scalarOf } from './traceql.js';
+import { edges, windowOf } from './url_state.js';
 
 export const SERVICE = 'resource.service.name';
 
@@ -26,12 +27,15 @@ export const SERVICE = 'resource.service.name';
 export async function queryMetrics(q, when, step, exemplars = 0, onPreview) {
   // The API reads `exemplars=0` as its default, which costs reads.
   const params = { q, ...when, step: step && `${step}s`, exemplars: exemplars || 'false' };
-  const show = onPreview && ((/** @type {any} */ preview) => onPreview(measured(preview), percentOf(preview)));
+  const range = edges(windowOf(Object.fromEntries(Object.entries(when).map(([name, value]) => [name, String(value)]))));
+  /** The node may choose a longer step, which only its final answer tells. @param {any} answer */
+  const read = (answer) => measured(answer, step ? { stepMs: 1000 * (answer.stepSeconds || step), range } : undefined);
+  const show = onPreview && ((/** @type {any} */ preview) => onPreview(read(preview), percentOf(preview)));
   const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, params, undefined, show);
   /** @type {any[]} */
   const examples = ((exemplars && answer.series) || []).flatMap((/** @type {any} */ one) => one.exemplars ?? []);
   return {
-    ...measured(answer),
+    ...read(answer),
     lack: answer.lack,
     codes: answer.codes,
     advice: answer.advice,
@@ -59,9 +63,10 @@ const labelsOf = (labels) => Object.fromEntries(labels.map(({ key, value }) => [
 
 /**
  * @param {{ series?: { labels?: { key: string, value?: any }[], samples?: { timestampMs: string, value?: number }[], value?: number }[] }} answer
+ * @param {Steps} [steps]
  * @returns {Measured}
  */
-export function measured({ series = [] }) {
+export function measured({ series = [] }, steps) {
   const times = new Set(series.flatMap(({ samples = [] }) => samples.map(({ timestampMs }) => Number(timestampMs))));
   const sampled = [...times].sort((a, b) => a - b);
   const ends = steps && sampled.length > 0 ? allEnds(sampled, steps) : sampled;

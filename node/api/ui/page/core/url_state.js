@@ -31,6 +31,8 @@
  * @property {string} [spss] The most spans that are listed of each trace
  * @property {string} [counted] The figure whose link has opened this search
  * @property {string} [q] Search; in a trace, the filter that marks spans
+ * @property {string} [saved] The list of saved work, or the id of a saved query; in a search, the saved query that it comes from
+ * @property {string} [revision] That of `saved` when it was opened
  * @property {string} [trace] Trace id
  * @property {string} [uuid] The id was typed as a UUID, so it is also looked up as a value
  * @property {string} [file] The dropped file; a trace id selects one of its traces
@@ -101,6 +103,8 @@ const FIELDS = [
   'from',
   'to',
   'closed',
+  'saved',
+  'revision',
   'since',
   'start',
   'end',

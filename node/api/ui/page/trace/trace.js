@@ -14,7 +14,7 @@ import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
 import { allClustersLink } from '../components/cluster_picker.js';
 import { saveFile } from '../components/download.js';
-import { dialog } from '../components/dialog.js';
+import { archiveTools } from '../saved/archive.js';
 import { button, el, replace, set } from '../core/dom.js';
 import { firstFailure } from './find.js';
 import { counted, duration, idOf, moment, msOf, zoneName } from '../core/format.js';
@@ -97,18 +97,6 @@ async function download(id, problems) {
   replace(problems, lack && el('p.partial', { role: 'status' }, `The file is not the whole trace: ${lack}`));
 }
 
-/** @param {string} id */
-function showKeepRule(id) {
-  const { retention, thin_after } = settings;
-  const rule = `- '{ ${equals('trace:id', id)} }'`;
-  const advice = thin_after
-    ? `Add this line under keep in the limits before the trace is ${thin_after} old. The trace then stays for ${retention}.`
-    : `This line alone keeps nothing, because all traces are deleted after ${retention}. Add it under keep in the limits, ` +
-      `set thin_after to ${retention}, set keep_percent to 0, and raise retention. Without keep_percent, all traces would stay ` +
-      'for the raised retention. Or download the trace, which needs no setting.';
-  dialog('Keep this trace', el('div.command', el('code', rule), copyButton(rule)), el('p', advice));
-}
-
 /** Sixteen digits that name no trace may name a span. Returns whether its trace was opened. @param {string} span */
 async function openAsSpanId(span) {
   if (!/^[\da-f]{16}$/i.test(span)) return false;
@@ -168,6 +156,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
   const neighbours = button('', () => viewer.change({ view: 'linked' }), { class: 'link', hidden: true });
   const path = pathButton(viewer);
   const id = idOf(top.span.sent.traceId);
+  const archive = origin ? undefined : archiveTools(id);
 
   title(`${top.span.service} ${top.span.name}`.slice(0, 100));
   replace(
@@ -175,6 +164,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
     el('div.trace-head', facts(view), neighbours, view.calls.size > 0 && runFacts(view, !origin)),
     lack && el('p.partial', { role: 'status' }, `This trace is not whole: ${lack}`),
     !origin && view.rows.some(({ kind }) => kind === MISSING) && el('p', allClustersLink('Look for the missing spans in all clusters')),
+    archive?.element,
     droppedNotice([...view.calls.keys()]),
     viewer.map.element,
     el(
@@ -184,7 +174,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
       path,
       view.failed.length > 0 && button('Next error', () => viewer.step(view.failed, 1)),
       el('span.choice', { role: 'group', 'aria-label': 'View' }, viewer.buttons),
-      origin ?? [compare, button('Keep', () => showKeepRule(id)), button('Download', () => attempt(problems, () => download(id, problems))), copies],
+      origin ?? [compare, archive?.button, button('Download', () => attempt(problems, () => download(id, problems))), copies],
     ),
     problems,
     viewer.body,

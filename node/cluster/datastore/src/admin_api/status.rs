@@ -21,6 +21,7 @@ use model::NodeId;
 use super::Admin;
 use crate::membership::members::restarting_nodes;
 use crate::membership::replica_lag;
+use crate::saved::marker::tenants_with_records;
 use crate::storage::{bucket_watch, overdue};
 use backend::admin::DiskUsage;
 use peer::PeerTransport;
@@ -175,7 +176,7 @@ impl Admin {
         usages
     }
 
-    /// Tenants that have spans. Each node lists the tenants that have only live spans on it. Only the ring's leader
+    /// Tenants that have spans or saved work. Each node lists the tenants that have only live spans on it. Only the ring's leader
     /// lists the tenants with blocks, so that not every node sends the same long list.
     fn stored_tenants(&self, is_leader: bool) -> BTreeMap<String, TenantUse> {
         // Read live spans first: spans flushed in between are then in the catalog.
@@ -184,7 +185,8 @@ impl Admin {
         let catalog = view.state.catalog.view();
         let in_blocks = catalog.tenants().filter(|_| is_leader).map(|(tenant, _)| tenant);
         let only_live = live.iter().filter(|tenant| catalog.blocks_of(tenant).next().is_none());
-        let listed = in_blocks.chain(only_live);
+        let with_saved_work = Vec::from_iter(tenants_with_records(&view.state).filter(|_| is_leader));
+        let listed = in_blocks.chain(only_live).chain(&with_saved_work);
         listed
             .map(|tenant| {
                 let holder = crate::storage::policies::holder(&view.state, tenant);

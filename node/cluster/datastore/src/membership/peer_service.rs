@@ -190,6 +190,7 @@ impl PeerServiceParts {
                 ranges.map_or_else(PeerResponse::Refused, PeerResponse::Ranges)
             }
             (PeerRequest::Erasure, Some(shards)) => PeerResponse::Erasure(shards.reader.serve_erasure()),
+            (PeerRequest::SavedWork(request), Some(shards)) => shards.reader.serve_saved_change(&request).await,
             (PeerRequest::Behind, Some(shards)) => {
                 let lag = replica_lag::local_lag(&shards.tails.shards, self.ring.node());
                 PeerResponse::Behind(lag.into_iter().collect())

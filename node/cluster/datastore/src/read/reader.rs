@@ -35,6 +35,7 @@ use super::incidents::unavailable;
 use super::links;
 use super::live_tails::LiveTails;
 use super::query_snapshot::{QuerySnapshot, Steps};
+use super::saved_work::SavedWork;
 use super::scan_peers::{self, PeerBackoff, ScanPeers};
 use super::tenant_memory::{TenantMemory, share_of};
 use super::usage::Usage;
@@ -51,6 +52,7 @@ use backend::querier::{
     SearchQuery, SurveyAnswer, SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer,
     ValuesQuery,
 };
+use backend::saved;
 use context::NodeContext;
 use incidents::{Files, Listing, Monitor};
 use peer::PeerTransport;
@@ -76,6 +78,7 @@ pub(crate) struct Reader {
     pub(super) peers: Option<PeerTransport>,
     backoff: PeerBackoff,
     pub(super) incidents: Monitor,
+    pub(super) saved: SavedWork,
     pub(crate) usage: Arc<Usage>,
     pub(crate) erasures: Arc<Erasures>,
     pub(super) retentions: Arc<EnforcedRetentions>,
@@ -137,6 +140,7 @@ impl Reader {
                 Files::new(stored.blocks.store().clone()),
                 Arc::clone(&node_context.cluster_clock) as _,
             ),
+            saved: SavedWork::new(stored.blocks.store().clone()),
             erasures: Arc::clone(&node_context.erasures),
             retentions: Arc::clone(&storage.retentions),
             node_context,
@@ -485,6 +489,14 @@ impl Querier for Reader {
         })
     }
 
+    fn saved_work(&self, request: saved::ListRequest) -> BoxFuture<'_, Result<saved::Listing, ApiError>> {
+        Box::pin(self.list_saved(request))
+    }
+
+    fn change_saved_work(&self, request: saved::ChangeRequest) -> BoxFuture<'_, Result<saved::Changed, ApiError>> {
+        Box::pin(self.change_saved(request))
+    }
+
     fn try_rules(&self, tenant: TenantId, rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {
         Box::pin(self.run_trial(tenant, rules))
     }
@@ -511,6 +523,7 @@ impl Querier for Reader {
         let is_wanted = |tenant: &TenantId| tenant.as_str() > after;
         // The catalog's tenants are sorted, so the first `count_max` suffice.
         tenants.extend(in_blocks.filter(|tenant| is_wanted(tenant)).take(count_max).cloned());
+        tenants.extend(crate::saved::marker::tenants_with_records(&view.state));
         tenants.into_iter().filter(is_wanted).take(count_max).collect()
     }
 }

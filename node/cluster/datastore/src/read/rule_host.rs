@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
-use lifecycle::{Hiding, Host, List};
-use model::{Clock, TenantId};
+use lifecycle::{ArchiveMatches, Hiding, Host, List};
+use model::{Clock, TenantId, TraceId};
 use query::budget::{Budget, Limits};
 use search::context::QueryContext;
 use search::queries::select::{Rules, Target};
@@ -165,6 +165,19 @@ impl Host for Reader {
 
     fn has_quoting_incident<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<bool>> {
         Box::pin(self.incidents.files.may_quote_erased_spans(tenant))
+    }
+
+    fn search_archive<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        queries: &'a [String],
+        is_erased: &'a (dyn Fn(&TraceId) -> bool + Sync),
+    ) -> BoxFuture<'a, anyhow::Result<Option<ArchiveMatches>>> {
+        Box::pin(async move { Ok(self.find_erased_copies(tenant, queries, is_erased).await?) })
+    }
+
+    fn delete_archived<'a>(&'a self, tenant: &'a TenantId, copies: &'a [String]) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move { Ok(self.delete_copies(tenant, copies).await?) })
     }
 
     fn background_context(&self) -> QueryContext {

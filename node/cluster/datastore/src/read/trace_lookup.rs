@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use model::TenantId;
+use model::llm_messages::lookup_bytes_max;
 use query::budget::{Limits, Reservation};
 use query::source::TimeRange;
 use search::context::QueryContext;
 use search::distributed::remote_plan::RemotePlan;
-use search::trace::whole_trace;
+use search::trace::{WholeTrace, whole_trace};
 
 use wire::tempopb::table::TRACE_V1;
 
@@ -114,7 +115,7 @@ impl Reader {
         Box::pin(self.read_trace(query))
     }
 
-    fn trace_context(&self, query: &TraceQuery) -> (QueryContext, CancelOnDrop) {
+    pub(super) fn trace_context(&self, query: &TraceQuery) -> (QueryContext, CancelOnDrop) {
         let tenants = query.tenants.iter().map(|tenant| tenant.as_str());
         // Trace size has its own limit; this budget only charges the memory shared with other queries.
         let limits = Limits {
@@ -125,30 +126,50 @@ impl Reader {
         self.context(&query.tenants, None, limits)
     }
 
-    async fn read_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
-        let mut answer = TraceAnswer::default();
-        let (context, _cancel) = self.trace_context(&query);
-        let budget = context.budget.clone();
-        let held = Reservation::new(&budget);
+    /// One tenant's stored spans of a trace, without a view, and whether the retention has hidden them.
+    pub(super) async fn stored_trace(
+        &self,
+        tenant: &TenantId,
+        query: &TraceQuery,
+        context: &QueryContext,
+    ) -> Result<(WholeTrace, bool), ApiError> {
         let sources = search::trace::TraceSources {
             blocks: query.sources != TraceSources::Recent,
             recent: query.sources != TraceSources::Blocks,
             leaders: true,
             window: query.window.unwrap_or(TimeRange::ALWAYS),
         };
+        let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
+        let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), context).await?;
+        let budget = &context.budget;
+        let mut whole = whole_trace(
+            &snapshot,
+            &self.blocks,
+            query.trace_id,
+            sources,
+            query.bytes_max,
+            budget,
+        )
+        .await?;
+        let latest = whole.spans.start_unix_nanos().iter().max();
+        let end = latest.map(|start| whole.spans.max_end_unix_nanos().max(*start));
+        let has_expired = end.is_some_and(|end| end < self.retained_from(tenant));
+        if has_expired {
+            whole.spans = model::SpanTable::default();
+            whole.is_cut = false;
+        }
+        Ok((whole, has_expired))
+    }
+
+    async fn read_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
+        let mut answer = TraceAnswer::default();
+        let (context, _cancel) = self.trace_context(&query);
+        let budget = context.budget.clone();
+        let held = Reservation::new(&budget);
         let (mut found, mut otlp_bytes_max) = (Vec::new(), query.bytes_max);
         for tenant in query.tenants.iter() {
-            let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
-            let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
-            let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
-            let mut whole = whole_trace(&snapshot, blocks, query.trace_id, sources, bytes_max, &budget).await?;
-            let latest = whole.spans.start_unix_nanos().iter().max();
-            let end = latest.map(|start| whole.spans.max_end_unix_nanos().max(*start));
-            if end.is_some_and(|end| end < self.retained_from(tenant)) {
-                (whole.spans, whole.is_cut) = (model::SpanTable::default(), false);
-                answer.stats.missing.extend(self.mark_of_cut());
-            }
-            otlp_bytes_max = otlp_bytes_max.max(whole.otlp_bytes_max(bytes_max));
+            let (whole, has_expired) = self.stored_trace(tenant, &query, &context).await?;
+            otlp_bytes_max = otlp_bytes_max.max(whole.otlp_bytes_max(query.bytes_max));
             answer.stats.note_unavailable(whole.missing);
             answer.stats.add(ScanStats {
                 bytes: whole.inspected_bytes,
@@ -164,6 +185,13 @@ impl Reader {
                 None => whole.spans,
             };
             answer.is_cut |= whole.is_cut && (query.view.is_none() || !spans.is_empty());
+            let spans = self
+                .with_archived(tenant, &query, spans, &budget, &mut answer.stats)
+                .await?;
+            otlp_bytes_max = otlp_bytes_max.max(lookup_bytes_max(query.bytes_max, spans.repeated_bytes(0)));
+            if has_expired && spans.is_empty() {
+                answer.stats.missing.extend(self.mark_of_cut());
+            }
             found.push(spans);
         }
         let bytes_max = usize::try_from(otlp_bytes_max).unwrap_or(usize::MAX);
@@ -184,7 +212,7 @@ impl Reader {
     }
 
     /// Runs `work` on the query threads: assembling a trace of megabytes takes milliseconds.
-    async fn assemble<T: Send + 'static>(
+    pub(super) async fn assemble<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {

@@ -75,6 +75,7 @@ fn kind_of(key: &str, owner: Option<&Owner>) -> Option<Kind> {
         ["l0" | "blocks", _, name] => name.ends_with(".parquet"),
         ["traces", _, name] => name.ends_with(".index"),
         ["catalog", "manifests", _, name] => !name.contains('.'),
+        ["catalog", "saved", _, _] => crate::saved::files::parse_key(key).is_some(),
         ["catalog", "reserve", _] => shard::deletion::retention::reserve::number_of(key).is_some(),
         ["incidents", name] | ["catalog", "backups", name] => name.ends_with(".json") && name != OWNER,
         [name] => name.starts_with("probe-") || [PING, "cluster.json"].contains(&name),

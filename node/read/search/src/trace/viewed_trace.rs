@@ -19,7 +19,19 @@ const FAILED: u8 = 3;
 ///
 /// Errors: a span is damaged.
 pub fn apply(view: &View, trace: &SpanTable) -> query::Result<SpanTable> {
-    let grants = view.grants_by_row(&TableChunk::new(trace), &Budget::default())?;
+    apply_to_rows(view, trace, |_| true)
+}
+
+/// [`apply`], for which the rows that `may_be_own` refuses are foreign.
+pub(super) fn apply_to_rows(
+    view: &View,
+    trace: &SpanTable,
+    may_be_own: impl Fn(usize) -> bool,
+) -> query::Result<SpanTable> {
+    let mut grants = view.grants_by_row(&TableChunk::new(trace), &Budget::default())?;
+    for row in (0..trace.len()).filter(|row| !may_be_own(*row)) {
+        grants[row] = 0;
+    }
     match grants.iter().any(|grants| *grants != 0) {
         true => copy(view, trace, &grants).map_err(|error| corrupt("spans of a trace", error)),
         false => Ok(SpanTable::new()),

@@ -16,17 +16,20 @@ use crate::random::{any_filter, any_metrics, any_query};
 
 pub(super) const MCP: &str = "/api/mcp";
 /// The doors whose answer is the same for both stores even with all rights.
-pub(super) const WITHOUT_SPANS: [&str; 10] = [
+pub(super) const WITHOUT_SPANS: [&str; 13] = [
     "/api/clusters",
     "/api/echo",
     "/api/file",
     "/api/mcp",
     "/api/openapi.json",
+    "/api/saved",
     "/api/status/buildinfo",
     "/api/status/ui",
     "docs-config",
     "docs-traceql",
+    "list-archived-traces",
     "list-clusters",
+    "list-saved-queries",
 ];
 /// The doors whose answers differ between the stores only at some times, because a timer writes them.
 pub(super) const FROM_TIMER: [&str; 2] = ["/api/incidents", "list-incidents"];
@@ -158,6 +161,7 @@ pub(super) fn all(runner: &mut TestRunner, now: u64) -> Vec<Ask> {
         "/metrics/changes",
         "/metrics/incidents",
         "/api/incidents",
+        "/api/saved",
     ];
     let mut all = Vec::from(pages.map(|path| Ask::get(path, &[])));
     let span = crate::parts_and_links::root(1, 2, 1_000_000_000_000_000_000);
@@ -172,6 +176,12 @@ pub(super) fn all(runner: &mut TestRunner, now: u64) -> Vec<Ask> {
         Ask::post("/api/classification/try", json!({"success_codes": [500]})),
         Ask::post(MCP, json!({"jsonrpc": "2.0", "id": 1, "method": "ping"})),
         Ask::tool("list-clusters", json!({})),
+        Ask::tool("list-saved-queries", json!({})),
+        Ask::tool("list-archived-traces", json!({})),
+        Ask::tool(
+            "run-saved-query",
+            json!({"name": "all", "start": now - 3_600, "end": now}),
+        ),
         Ask::tool("docs-traceql", json!({"name": "basic"})),
         Ask::tool("docs-config", json!({"name": "overview"})),
     ]);

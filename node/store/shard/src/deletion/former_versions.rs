@@ -1,8 +1,8 @@
 //! Deletes the former versions that may hold a tenant's erased traces, in a bucket with versioning, and finds how long a
 //! bucket with soft delete keeps such copies.
 //!
-//! Invariant: only versions of the tenant's incident files and of objects with its spans or indexes go, and of those objects only
-//! the ones that the catalog has forgotten. So the versions that a rebuild or a repair may need stay.
+//! Invariant: only versions of the tenant's incidents and saved work, and of objects with its spans or indexes go, and of those
+//! objects only the ones that the catalog has forgotten. So the versions that a rebuild or a repair may need stay.
 
 use catalog::CatalogView;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -33,6 +33,7 @@ fn owner_of(key: &str, tenant: &TenantId, view: &CatalogView, id_millis_max: u64
         {
             Owner::Tenant
         }
+        ["catalog", "saved", folder, _] if folder == segment => Owner::Tenant,
         ["l0", _, _] | ["blocks", "tenants=several", _] if is_replaced => Owner::Shared,
         [_, folder, _] if is_replaced && folder.rsplit('=').next() == Some(&*segment) => Owner::Tenant,
         _ => Owner::Other,
@@ -181,6 +182,7 @@ mod tests {
             Store::word_index_key(&a, old),
             "incidents/a%2A.json".to_owned(),
             "incidents/a%2A=archive.json".to_owned(),
+            "catalog/saved/a%2A/index.json".to_owned(),
         ];
         let staying = [
             flushed[1].clone(),
@@ -189,6 +191,7 @@ mod tests {
             Store::merged_key(&a, catalog::ObjectId(new)),
             "blocks/a%2A/notes.txt".to_owned(),
             "incidents/b.json".to_owned(),
+            "catalog/saved/b/index.json".to_owned(),
             crate::store::POLICIES_KEY.to_owned(),
         ];
         let paths = |keys: &[String]| Vec::from_iter(keys.iter().map(|key| fixture.store.path(key)));

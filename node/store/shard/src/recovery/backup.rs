@@ -1,4 +1,4 @@
-//! Backups: incremental, consistent copies of a cluster's blocks, policies and incidents in another bucket.
+//! Backups: incremental, consistent copies of a cluster's blocks, policies, incidents and saved work in another bucket.
 //!
 //! ```text
 //! <backup>/backup-index/<number>.json         the snapshots that are kept; the newest intact file counts
@@ -29,6 +29,7 @@ pub(crate) mod incident_files;
 mod index;
 mod registration;
 mod run;
+pub(crate) mod saved_files;
 pub mod sealed_json;
 mod snapshot;
 mod verification;
@@ -198,13 +199,15 @@ impl Backup {
 
         let incident_files = incident_files::copy(&self.data().below(&snapshot.folder), target).await?;
         let lost_incidents = snapshot.lost_incidents(incident_files);
+        let saved_files = saved_files::copy(&self.data().below(&snapshot.folder), target).await?;
+        let lost_files = lost_incidents.into_iter().chain(snapshot.lost_saved_files(saved_files));
 
         let resumed = begun.filter(|_| restore.number.is_none());
         let record = RestoreRecord {
             source: self.location.clone(),
             snapshot: Some(snapshot.number),
             passed_over: contents.passed_over.or(resumed.and_then(|begun| begun.passed_over)),
-            missing: snapshot.unlisted_losses.iter().cloned().chain(lost_incidents).collect(),
+            missing: snapshot.unlisted_losses.iter().cloned().chain(lost_files).collect(),
             bytes: snapshot.bytes,
             ..RestoreRecord::default()
         };

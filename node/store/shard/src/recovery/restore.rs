@@ -94,6 +94,7 @@ async fn restore_once(
     });
     copies.buffer_unordered(COPIES_IN_FLIGHT).try_collect::<()>().await?;
     crate::recovery::backup::incident_files::copy(source, target).await?;
+    crate::recovery::backup::saved_files::copy(source, target).await?;
 
     record.is_finished = true;
     record.write(target).await?;

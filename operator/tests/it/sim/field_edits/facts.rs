@@ -134,6 +134,13 @@ impl Facts {
             let rate = limits.ingest_rate_where(true);
             self.add_at_least(&format!("{tenant}'s ingest rate"), bytes(rate));
             self.add_at_least(&format!("{tenant}'s burst"), limits.ingest_burst.0);
+            let archive_age = limits.archive_age_max.map_or(u64::MAX, |age| age.duration().as_secs());
+            self.add_at_least(&format!("the age of {tenant}'s archived traces"), archive_age);
+            let is_bound = limits.archive_enabled != Some(true);
+            self.add_at_least(
+                &format!("the force of {tenant}'s retention on readers"),
+                is_bound.into(),
+            );
             self.add_at_least(&format!("{tenant}'s trace size"), limits.trace_bytes_max.0);
             self.add_at_least(&format!("{tenant}'s spans in a trace"), limits.trace_spans_max.into());
             self.add_at_least(&format!("{tenant}'s live traces"), limits.live_traces_max.into());

@@ -17,6 +17,7 @@ use crate::api::run::clusters::CLUSTERS_HEADER;
 use crate::api::run::partial::{Mark, admit_lookup};
 use crate::api::tempo::tags::field_v2;
 use backend::api_error::ApiError;
+use backend::saved::{QueryDraft, Wanted};
 
 /// A call of a known tool, with its arguments.
 pub(super) struct Arguments<'a> {
@@ -162,7 +163,7 @@ const OF_SEVERAL_CLUSTERS: [&str; 10] = [
     "get-attribute-values",
 ];
 
-const TOOLS: [Tool; 17] = [
+const TOOLS: [Tool; 20] = [
     (
         "traceql-search",
         "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
@@ -270,6 +271,25 @@ const TOOLS: [Tool; 17] = [
         ],
     ),
     (
+        "list-saved-queries",
+        "The searches and metrics queries that the team has saved, each with its name, TraceQL and time range.",
+        &[],
+    ),
+    (
+        "run-saved-query",
+        "Runs a saved search or metrics query over its saved time range.",
+        &[
+            ("name", true, "A name or an id from list-saved-queries"),
+            ("start", false, "Start of another time range: RFC 3339 or unix seconds"),
+            END,
+        ],
+    ),
+    (
+        "list-archived-traces",
+        "The traces that the team keeps beyond the retention, with who archived each and why. get-trace opens them; searches do not find them.",
+        &[],
+    ),
+    (
         "list-clusters",
         "The clusters that can be queried from here, such as those of other regions. If a trace lacks its root or its callees, ask again with clusters=all.",
         &[],
@@ -351,6 +371,12 @@ impl Api {
         let headers = &headers;
         match arguments.tool {
             "list-clusters" => Ok(self.cluster_list(headers)?.to_string()),
+            "list-saved-queries" => Ok(json!(self.saved_queries(&self.local_caller(headers)?).await?).to_string()),
+            "run-saved-query" => Box::pin(self.tool_saved_query(headers, &arguments)).await,
+            "list-archived-traces" => {
+                let caller = self.local_caller(headers)?;
+                Ok(json!(self.archived_traces(&caller, Wanted::Traces).await?).to_string())
+            }
             "traceql-search" => self.tool_search(headers, &arguments).await,
             "traceql-metrics-instant" => self.tool_metrics(headers, &arguments, Shape::Instant).await,
             "traceql-metrics-range" => self.tool_metrics(headers, &arguments, Shape::Range).await,
@@ -388,6 +414,33 @@ impl Api {
                     .map(str::to_owned)
                     .ok_or_else(|| refuse(format!("no page {}; there is {pages}", params::excerpt(&name))))
             }
+        }
+    }
+
+    async fn tool_saved_query(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
+        let saved = self
+            .saved_query(&self.local_caller(headers)?, &arguments.required("name")?)
+            .await?;
+        let saved: QueryDraft = serde_json::from_value(saved).expect("a listed query has the fields of its draft");
+        let end = arguments.get("end");
+        let end_seconds = match &end {
+            Some(end) => params::unix_seconds(end).ok_or_else(|| refuse("end is not a valid time"))?,
+            None => self.clock.unix_nanos() / 1_000_000_000,
+        };
+        let start = end_seconds.saturating_sub(saved.since.duration().as_secs());
+        let given =
+            json!({"query": saved.query, "start": arguments.get("start").unwrap_or(start.to_string()), "end": end});
+        let arguments = Arguments {
+            tool: arguments.tool,
+            given: given.as_object(),
+        };
+        let mut headers = headers.clone();
+        if let Some(clusters) = saved.clusters.and_then(|names| names.parse().ok()) {
+            headers.entry(CLUSTERS_HEADER).or_insert(clusters);
+        }
+        match query::parse_unchecked(&saved.query).is_ok_and(|query| matches!(query.body, Body::Metrics(_))) {
+            true => self.tool_metrics(&headers, &arguments, Shape::Range).await,
+            false => self.tool_search(&headers, &arguments).await,
         }
     }
 

@@ -30,4 +30,11 @@ impl Api {
         self.note_requester(roles, &mut head.headers, client).await;
         Ok(())
     }
+
+    /// Authorizes a change of saved work. The caller needs the roles `read` and `save`, and must not be a foreign web page.
+    pub(crate) async fn authorize_save(&self, head: &mut request::Parts, client: &Client) -> Result<(), ApiError> {
+        self.authorize("http", &[Role::Read], head, client).await?;
+        self.access.authorize_save(&self.tenancy, client, &head.headers).await?;
+        origin::check_write(&head.uri, &head.headers)
+    }
 }

@@ -1,5 +1,6 @@
 //! The caller of a query: its tenants, view and limits, from the headers of an authorized request.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
@@ -11,7 +12,7 @@ use super::partial::Audience;
 use super::requester::Requester;
 use super::{Api, consistency};
 use crate::api::params::{Rules, price_list, suggestion_filter};
-use access::view::GrantView;
+use access::view::{GrantView, canonical_filter};
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
 use backend::querier::{Consistency, OptionalView, Tenants};
@@ -92,11 +93,11 @@ impl Api {
         let limits = self.limits.load().of_query(tenants.iter().map(TenantId::as_str));
         let redactors = Vec::from_iter(tenants.iter().flat_map(|tenant| self.redaction.for_queries(tenant)));
         let view_grants = access::view::of(headers)?;
+        // Views that differ only in their spelling must be equal, so that their readers share an archived copy.
         let written = |grant: &GrantView| {
-            Ok((
-                rewrite(&redactors, &grant.spans, Purpose::View)?.text,
-                grant.hide.clone(),
-            ))
+            let spans = rewrite(&redactors, &canonical_filter(&grant.spans), Purpose::View)?.text;
+            let hide = BTreeSet::from_iter(grant.hide.iter().cloned());
+            Ok((spans, Vec::from_iter(hide)))
         };
         let written: Vec<_> = view_grants.iter().map(written).collect::<Result<_, ApiError>>()?;
         let view = (!written.is_empty())

@@ -1,9 +1,9 @@
-//! The origin check of the MCP endpoint and of requests with an ambient credential, against cross-site requests (CSRF).
+//! The origin check of the MCP endpoint, of writes, and of requests with an ambient credential, against cross-site requests (CSRF).
 //!
 //! A browser sends the origin of the requesting page in `Origin`; other clients send none and are allowed. Not here: DNS
 //! rebinding, after which a foreign page has the request's own host (`net::plaintext`).
 
-use ::http::header::{HOST, ORIGIN};
+use ::http::header::{CONTENT_TYPE, HOST, ORIGIN};
 use ::http::uri::Authority;
 use ::http::{HeaderMap, Uri};
 
@@ -20,6 +20,30 @@ pub(crate) fn is_same_or_allowed_origin(uri: &Uri, headers: &HeaderMap, allowed:
     let mut hosts = host_of_origin(origin).into_iter().zip(host(uri, headers));
     hosts.any(|(page, host)| page.eq_ignore_ascii_case(host))
         || allowed.iter().any(|known| known.eq_ignore_ascii_case(origin))
+}
+
+/// Refuses a write that a foreign page may have triggered. On an open node, no credential stops such a page.
+pub(crate) fn check_write(uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
+    // The browser's own verdict also holds behind a proxy that rewrites `Host`. No page can set that header.
+    let is_own = match headers.get("sec-fetch-site") {
+        Some(site) => site == "same-origin",
+        None => is_same_or_allowed_origin(uri, headers, &[]),
+    };
+    if !is_own {
+        return Err(ApiError::new(
+            Kind::Forbidden,
+            "a page of another origin may not save anything",
+        ));
+    }
+    // Without a preflight, which this port never grants, a page can post only other types.
+    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    match content_type.and_then(|value| value.split(';').next()) {
+        Some(essence) if essence.trim().eq_ignore_ascii_case("application/json") => Ok(()),
+        _ => Err(ApiError::new(
+            Kind::UnknownEncoding,
+            "content type must be application/json",
+        )),
+    }
 }
 
 /// The error for a page of a foreign origin.

@@ -15,6 +15,7 @@ use crate::api::run::Api;
 use crate::api::run::previews::Previews;
 use backend::api_error::{ApiError, Kind};
 use net::Received;
+use net::client_identity::Client;
 
 /// An endpoint of the query port.
 pub(crate) struct Route {
@@ -49,6 +50,7 @@ pub(super) struct Routed<'a> {
     pub(super) query: Option<&'a str>,
     /// The decoded text for each `{name}` of the pattern.
     pub(super) arguments: &'a [String],
+    pub(super) client: &'a Client,
     /// `None` unless the client asks for previews.
     pub(super) previews: Option<&'a Previews>,
 }

@@ -21,6 +21,7 @@ pub(crate) const SPAN_METRICS_PATH: &str = "/metrics/spans";
 
 const ANYONE: &[Role] = &[];
 const READ: &[Role] = &[Role::Read];
+const SAVE: &[Role] = &[Role::Save];
 const ADMIN: &[Role] = &[Role::Admin];
 
 static ROUTES: &[Route] = &[
@@ -152,6 +153,17 @@ static ROUTES: &[Route] = &[
         later(async move {
             api.check_mcp_origin(request.uri, request.headers)?;
             api.mcp(request.headers, &read_json(body).await?).await
+        })
+    })
+    .for_views(),
+    Route::get("/api/saved", READ, |api, request| {
+        later(async move { api.saved(request.headers, request.client, &request.params()?).await })
+    })
+    .for_views(),
+    Route::post("/api/saved/change", SAVE, |api, request, body| {
+        later(async move {
+            api.change_saved(request.headers, request.client, &read_json(body).await?)
+                .await
         })
     })
     .for_views(),

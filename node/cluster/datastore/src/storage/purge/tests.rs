@@ -69,6 +69,8 @@ async fn only_the_named_owners_objects_are_deleted() {
         "catalog/reserve/0",
         policies::KEY,
         "incidents/t.json",
+        "catalog/saved/t/index.json",
+        "catalog/saved/t/00ff.otlp.zst",
     ];
     let prefixes = ["a", "ab", "a/main", "a/traces", "a/blocks", "a/catalog", "a/incidents"];
     for (prefix, key) in prefixes.iter().flat_map(|prefix| keys.map(|key| (prefix, key))) {

@@ -18,7 +18,9 @@ use model::BlockId;
 
 use super::index::Index;
 use super::snapshot::{self, Snapshot};
-use super::{Backup, BackupError, Defect, Registration, Result, Verification, encode_root, expiry, incident_files};
+use super::{
+    Backup, BackupError, Defect, Registration, Result, Verification, encode_root, expiry, incident_files, saved_files,
+};
 use crate::Error;
 use crate::recovery::rebuild::{Confirmation, RebuildOptions, Rebuilt, rebuild_confirming};
 use crate::recovery::restore::ROUNDS_MAX;
@@ -193,6 +195,7 @@ impl Backup {
         let root = encode_root(run.source.cluster, run.now_unix_nanos, &round.catalog).await;
         let policies = self.policies(run.source.store, &round.former).await?;
         snapshot.incident_files = incident_files::copy(run.source.store, &data.below(&snapshot.folder)).await?;
+        snapshot.saved_files = saved_files::copy(run.source.store, &data.below(&snapshot.folder)).await?;
         snapshot.write(&data, root, policies).await?;
 
         // An older snapshot may have the blocks that were merged into a lost one.
@@ -270,6 +273,7 @@ impl Backup {
             folder: format!("{}/{}", snapshot::FOLDERS, new_block_id()),
             policies_checksum: None,
             incident_files: 0,
+            saved_files: 0,
         };
         let is_newer = |newest: &&Snapshot| snapshot.is_behind(newest) && !run.accepts_loss;
         if let Some(newer) = former.newest().filter(is_newer) {

@@ -12,7 +12,7 @@ use super::{BackupError, Defect, sealed_json};
 use crate::cataloging::catalog_checkpoint::Root;
 use crate::error::Result;
 use crate::store::transfer::Fault;
-use crate::store::{INCIDENTS_FOLDER, POLICIES_KEY, Store};
+use crate::store::{INCIDENTS_FOLDER, POLICIES_KEY, SAVED_FOLDER, Store};
 
 /// Holds a folder for each snapshot.
 pub(super) const FOLDERS: &str = "snapshots";
@@ -49,6 +49,9 @@ pub struct Snapshot {
     pub(super) policies_checksum: Option<u64>,
     #[serde(default)]
     pub(super) incident_files: usize,
+    /// The number of files of saved queries and archived traces in its folder.
+    #[serde(default)]
+    pub(super) saved_files: usize,
 }
 
 /// A snapshot with the files of its folder.
@@ -133,6 +136,15 @@ impl Snapshot {
         let lost = self.incident_files.checked_sub(found).filter(|lost| *lost > 0)?;
         Some(format!(
             "{lost} of the files in {}/{INCIDENTS_FOLDER} are missing",
+            self.folder
+        ))
+    }
+
+    /// The same for saved queries and archived traces.
+    pub(super) fn lost_saved_files(&self, found: usize) -> Option<String> {
+        let lost = self.saved_files.checked_sub(found).filter(|lost| *lost > 0)?;
+        Some(format!(
+            "{lost} of the files in {}/{SAVED_FOLDER} are missing",
             self.folder
         ))
     }

@@ -9,7 +9,7 @@ use futures::{StreamExt as _, stream};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::{Backup, DATA, Result, incident_files, index, sealed_json};
+use super::{Backup, DATA, Result, incident_files, index, saved_files, sealed_json};
 use crate::store::transfer::{self, Fault, STREAMS};
 
 /// Every run may read this much, so a small backup is verified whole each time.
@@ -105,6 +105,7 @@ impl Backup {
         let folder = data.below(&contents.snapshot.folder);
         let keys = incident_files::keys(&folder).await?;
         findings.extend(contents.snapshot.lost_incidents(keys.len()));
+        findings.extend(contents.snapshot.lost_saved_files(saved_files::count(&folder).await?));
         for key in keys.iter().filter(|key| !key.contains("=damaged")) {
             if sealed_json::decode::<IgnoredAny>(&folder.get(key).await?).is_none() {
                 findings.push(format!("{DATA}/{}/{key} {}", contents.snapshot.folder, Fault::Damaged));
