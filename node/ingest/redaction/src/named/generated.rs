@@ -14,7 +14,8 @@ use crate::{Keys, Redactor};
 const PASSWORD_NAMES: &[&str] = &[
     "password", "db password", "new password", "password confirmation", "passwd", "passphrase", "smtp pass", "api key",
     "client secret", "secret key", "secret access key", "private key", "access token", "refresh token", "x auth token",
-    "subscription key", "secret string", "id token hint",
+    "subscription key", "secret string", "id token hint", "db passwort", "kennwort", "wachtwoord", "mot de passe",
+    "contrasena", "nova senha", "losenord", "passord", "adgangskode", "salasana", "haslo", "heslo", "sifre",
 ];
 #[rustfmt::skip]
 const TOKEN_NAMES: &[&str] = &["token", "github token", "jwt", "signature", "credentials", "auth", "app key", "auth code"];

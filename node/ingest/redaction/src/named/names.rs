@@ -42,6 +42,21 @@ const ENDINGS: &[(&str, &[&str], Option<Name>)] = &[
     ("passwd", ANY, Some(Name::Password)),
     ("passphrase", ANY, Some(Name::Password)),
     ("passcode", ANY, Some(Name::Password)),
+    // Words for a password in other languages. Letters beyond ASCII are skipped, so `contraseña` reads `contrasea`.
+    ("passwort", ANY, Some(Name::Password)),
+    ("kennwort", ANY, Some(Name::Password)),
+    ("wachtwoord", ANY, Some(Name::Password)),
+    ("motdepasse", ANY, Some(Name::Password)),
+    ("contrasena", ANY, Some(Name::Password)),
+    ("contrasea", ANY, Some(Name::Password)),
+    (" senha", ANY, Some(Name::Password)),
+    ("losenord", ANY, Some(Name::Password)),
+    ("passord", ANY, Some(Name::Password)),
+    ("adgangskode", ANY, Some(Name::Password)),
+    ("salasana", ANY, Some(Name::Password)),
+    (" haslo", ANY, Some(Name::Password)),
+    (" heslo", ANY, Some(Name::Password)),
+    (" sifre", ANY, Some(Name::Password)),
     ("pwd", ANY, Some(Name::Password)),
     (" pw", ANY, Some(Name::Password)),
     (" hash", &["password", "passwd", "pwd"], Some(Name::Password)),
@@ -252,7 +267,10 @@ static LAST_LETTERS: Trigrams = {
 #[inline]
 pub(super) fn may_denote_secret(text: &[u8]) -> bool {
     match text.last_chunk() {
-        Some(last @ [b'a'..=b'z', b'a'..=b'z', b'a'..=b'z']) => LAST_LETTERS.may_contain(*last),
+        Some(last @ [b'a'..=b'z', b'a'..=b'z', b'a'..=b'z']) => {
+            // Most spans have a port, which ends like `passwort`.
+            LAST_LETTERS.may_contain(*last) && !text.ends_with(b"port")
+        }
         _ => LAST_LETTERS.may_contain(last_letters(text)),
     }
 }
