@@ -472,6 +472,6 @@ fn value_parameters() {
 #[test]
 fn a_repeated_tag_is_found_among_as_many_as_a_url_holds() {
     let tags = String::from_iter((0..200_000).map(|number| format!("{number:x} ")));
-    let refusal = logfmt(&format!("{tags} 0")).unwrap_err();
+    let refusal = tag_search::logfmt(&format!("{tags} 0")).unwrap_err();
     assert_eq!(refusal.message, "invalid tags: tag 0 has been set twice");
 }
