@@ -30,8 +30,10 @@ window.fetch = (url, options) => {
 const plainTimeout = setTimeout;
 window.setTimeout = (run, ms) => (ms < 10000 ? plainTimeout(run, ms) : 0);";
 
-/// The recorded requests by route and `by`, sorted. The analysis of time that detection has not covered is left out.
+/// The recorded requests by route and `by`, sorted. The analysis of time that detection has not covered is left out,
+/// and so is the request for the namespace of a cause that it finds.
 const ROUTES: &str = "asked.filter(({ pathname }) => pathname !== '/api/changes')\
+    .filter(({ searchParams: of }) => of.get('by') !== 'service' || !of.has('service') || of.has('step'))\
     .map(({ pathname, searchParams }) => `${pathname.slice(5)} ${searchParams.get('by') ?? ''}`.trim()).sort()";
 
 /// Orders of the last minutes, each of four spans: a request with a query and a message, which `mail` takes after a
@@ -112,6 +114,7 @@ async fn home_a_service_and_the_map_send_one_request_for_each_panel_and_no_metri
         "counts slowest",
         "errors",
         "incidents",
+        "saved",
         "search",
         "search",
         "status/ui",
