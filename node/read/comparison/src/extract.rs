@@ -329,7 +329,8 @@ impl Extraction<'_> {
             self.names = Some(self.reader.group(&[ColumnRef::Name], &self.rows)?);
         }
         let name = self.names.as_ref().map(|names| name_at(names, row));
-        Ok(name.filter(|name| may_be_cut(name)))
+        // A name with ids may be folded into a pattern, and no filter finds a span without an operation by its pattern.
+        Ok(name.filter(|name| may_be_cut(name) && conventions::name_pattern(name).is_none()))
     }
 
     fn find_traces(&mut self, search: &SearchPlan, selected: TimeRange, roots: &[Operation]) -> Result<()> {
