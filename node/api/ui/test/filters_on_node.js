@@ -178,7 +178,9 @@ async function checkCounts() {
   for (const row of (await loadCounts('call', scope)).rows) {
     await covers('call', callOf(row, '{ }').q, row.count);
     const type = { database: 'database', host: 'host', produces: 'queue' }[row.type];
-    const { all } = type ? await loadCounts('call', scope.narrowed({ peer: row.peer, type, system: row.system })) : {};
+    // The API refuses a parameter with a NUL, so such a peer has no page.
+    const hasPage = type && !`${row.peer}${row.system}`.includes('\0');
+    const { all } = hasPage ? await loadCounts('call', scope.narrowed({ peer: row.peer, type, system: row.system })) : {};
     if (all) await covers('peer', countedSpans(all), all.count);
   }
   for (const caller of (await loadCounts('call', scope)).callers) await covers('caller', countedSpans(caller), caller.count);
