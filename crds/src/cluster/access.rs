@@ -247,7 +247,7 @@ impl Restriction {
     ),
 ])))]
 pub struct Access {
-    /// What happens to requests without a valid token. You must set it if auth.mode is Header, or if the cluster is
+    /// The policy for requests without a valid token. You must set it if auth.mode is Header, or if the cluster is
     /// exposed outside Kubernetes. Default: ProtectReads. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "AccessMode")]

@@ -329,7 +329,7 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       mode:
-                        description: "What happens to requests without a valid token. You must set it if auth.mode is Header, or if the cluster is exposed outside Kubernetes. Default: ProtectReads. Change: live."
+                        description: "The policy for requests without a valid token. You must set it if auth.mode is Header, or if the cluster is exposed outside Kubernetes. Default: ProtectReads. Change: live."
                         enum:
                         - Open
                         - Observe

@@ -30,7 +30,7 @@ pub struct TenantIngest {
     pub requests: u64,
     /// Spans that were accepted, by transport.
     pub spans: BTreeMap<&'static str, u64>,
-    /// Those of them that sampling at ingestion has dropped.
+    /// The accepted spans that sampling at ingestion has dropped.
     pub sampled_out_spans: u64,
     /// Decompressed bytes of those requests.
     pub bytes: u64,

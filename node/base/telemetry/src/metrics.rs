@@ -126,7 +126,7 @@ pub struct Metrics {
     pub received_bytes: TenantCounters<ReceiverLabels>,
     /// Spans of acknowledged requests, refused ones not counted.
     pub received_spans: TenantCounters<ReceiverLabels>,
-    /// Those of them that sampling at ingestion has dropped.
+    /// The accepted spans that sampling at ingestion has dropped.
     pub sampled_out_spans: TenantCounters<ReceiverLabels>,
     /// Spans of acknowledged requests that were rejected.
     pub discarded_spans: TenantCounters<DiscardLabels>,
