@@ -218,9 +218,9 @@ impl Tool {
                 ]),
             ),
             // The number after the plus counts changes to the list of components.
-            Self::Collector => ("0.161.0+5", Source::CollectorBuilder),
+            Self::Collector => ("0.165.0+5", Source::CollectorBuilder),
             Self::Telemetrygen => (
-                go::COLLECTOR,
+                "0.161.0",
                 go(
                     "github.com/open-telemetry/opentelemetry-collector-contrib/cmd/telemetrygen",
                     "",

@@ -8,27 +8,27 @@ use super::run;
 /// The linker strips debug information, so the compiler need not generate it.
 const NO_DEBUG_INFORMATION: &str = "-gcflags=all=-dwarf=false";
 
-pub(super) const COLLECTOR: &str = "0.161.0";
+const COLLECTOR: &str = "0.165.0";
 /// The Collector's components, as a manifest for its builder.
 const COLLECTOR_MANIFEST: &str = "dist:
   name: otelcol
   description: Collector of the end-to-end suite
   output_path: ./build
-  version: 0.161.0
+  version: 0.165.0
 receivers:
-  - gomod: go.opentelemetry.io/collector/receiver/otlpreceiver v0.161.0
+  - gomod: go.opentelemetry.io/collector/receiver/otlpreceiver v0.165.0
 processors:
-  - gomod: go.opentelemetry.io/collector/processor/batchprocessor v0.161.0
-  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/filterprocessor v0.161.0
+  - gomod: go.opentelemetry.io/collector/processor/batchprocessor v0.165.0
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/filterprocessor v0.165.0
 exporters:
-  - gomod: go.opentelemetry.io/collector/exporter/otlpexporter v0.161.0
-  - gomod: go.opentelemetry.io/collector/exporter/otlphttpexporter v0.161.0
-  - gomod: go.opentelemetry.io/collector/exporter/debugexporter v0.161.0
+  - gomod: go.opentelemetry.io/collector/exporter/otlpexporter v0.165.0
+  - gomod: go.opentelemetry.io/collector/exporter/otlphttpexporter v0.165.0
+  - gomod: go.opentelemetry.io/collector/exporter/debugexporter v0.165.0
 extensions:
-  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/extension/bearertokenauthextension v0.161.0
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/extension/bearertokenauthextension v0.165.0
 providers:
-  - gomod: go.opentelemetry.io/collector/confmap/provider/envprovider v1.67.0
-  - gomod: go.opentelemetry.io/collector/confmap/provider/fileprovider v1.67.0
+  - gomod: go.opentelemetry.io/collector/confmap/provider/envprovider v1.71.0
+  - gomod: go.opentelemetry.io/collector/confmap/provider/fileprovider v1.71.0
 ";
 
 /// Builds the main package in `folder` of a module into `bin`. `go install` would refuse a module that has `replace`

@@ -12,6 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use model::TenantId;
 use parking_lot::Mutex;
+use query::view::WrittenKey;
 use redaction::{Keys, Redactor};
 pub use redaction::{Purpose, Rewritten};
 use serde::{Deserialize, Serialize};
@@ -328,6 +329,15 @@ fn unavailable(message: &'static str) -> ApiError {
         retry_after: Some(RETRY_AFTER),
         ..ApiError::new(Kind::Unavailable, message)
     }
+}
+
+/// Whether a node accepts a rule for this key, and reads it as that one key. A rule for `a,b` also applies to `a` and to `b`.
+pub fn is_exact_key(key: &str) -> bool {
+    let rule = RedactRule {
+        attribute: Some(key.to_owned()),
+        ..RedactRule::default()
+    };
+    redaction::ineffective(&rule).is_none() && WrittenKey::new(&key.to_ascii_lowercase()).patterns.len() == 1
 }
 
 #[cfg(test)]

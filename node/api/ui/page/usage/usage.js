@@ -49,11 +49,11 @@ const WAITING = {
 /** For each kind of rule: where it goes, and what is lost. */
 const RULE_ADVICE = {
   CollectorFilter: [
-    'Add this processor to your OpenTelemetry Collector, and filter/noisy to the processors of its traces pipeline.',
+    'Add this processor to your OpenTelemetry Collector, and list “filter/noisy” in its traces pipeline:',
     'The spans are then gone from searches and counts, also when they fail, and their children lose their parent.',
   ],
   Redact: [
-    'Add this rule to redact in the tenant’s limits.',
+    'Add this rule to the list “redact” in the tenant’s limits:',
     'New spans then lack the attribute, in every service and scope. It is still sent to the nodes.',
   ],
 };
@@ -175,7 +175,7 @@ function tenantView(name, usage, { nowUnixMs, cluster }, scope) {
     cluster?.deletingBytes > 0 && ` The bucket also holds ${size(cluster.deletingBytes)} that wait for their deletion.`,
   );
   const target = sampling?.spansPerSecond ? `, for a target of ${count(sampling.spansPerSecond)} spans/s` : '';
-  const sampled = sampling && el('p', `Sampling at ingestion keeps ${sampling.percent} % of the traces${target}. Counts include the others.`);
+  const sampled = sampling && el('p', `Sampling at ingestion keeps ${sampling.percent} % of the traces${target}. Queries also count the dropped ones, but the stored figures below do not.`);
   if (!history) return el('section', el('h1', `${name} has stored nothing yet`), el('p', 'Spans count once they are flushed into a block.'), arrived, sampled);
   /** @type {Share[]} */
   const attributes = breakdown?.attributes ?? [];

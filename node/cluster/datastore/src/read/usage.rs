@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::usage::{BudgetState, Report, Totals};
+use ::usage::{BudgetState, Report, TenantUsage, Totals};
 use catalog::CatalogView;
 use lifecycle::Erasures;
 use model::TenantId;
@@ -25,6 +25,7 @@ use crate::membership::ring::RingClient;
 use crate::sampling::reports::Reports;
 use backend::querier::{Consistency, UsageQuery};
 use context::NodeContext;
+use context::redactors::is_exact_key;
 use peer::PeerTransport;
 
 /// The age up to which figures serve callers that ask for each tenant in turn.
@@ -186,6 +187,7 @@ impl Usage {
             let (breakdown, unread) = self.sampler.breakdown(&accounts.view, stored, &hiding.traces).await;
             usage.breakdown = Some(breakdown);
             usage.add_savings();
+            withdraw_inexact_rules(usage);
             if unread > 0 {
                 let reason = format!("{unread} reads of blocks of {tenant} failed; their bytes count for \"others\"");
                 report.missing.push(reason);
@@ -282,5 +284,17 @@ impl Collector for UsageGauges {
             None,
             MetricType::Gauge,
         )?)
+    }
+}
+
+/// Removes the rules of `redact` that would stop a node from starting, or drop more than their attribute.
+fn withdraw_inexact_rules(usage: &mut TenantUsage) {
+    for share in usage
+        .breakdown
+        .iter_mut()
+        .flat_map(|breakdown| &mut breakdown.attributes)
+    {
+        let key = share.name.split_once('.').map_or("", |(_scope, key)| key);
+        share.saving.take_if(|_| !is_exact_key(key));
     }
 }
