@@ -129,9 +129,10 @@ impl NodeContext {
             Arc::clone(&metrics),
             Arc::clone(&notices),
         );
+        let cluster_clock = Arc::new(ClusterClock::new(Arc::clone(&clock)));
         Self {
             classification: classification::tenant_rules(Arc::clone(&limits)),
-            sampler: Arc::new(Sampler::new(Arc::clone(&limits), Arc::clone(&clock))),
+            sampler: Arc::new(Sampler::new(Arc::clone(&limits), Arc::clone(&cluster_clock))),
             limits,
             span_metrics,
             links: Arc::new(ArcSwap::from_pointee(settings.links.clone())),
@@ -149,7 +150,7 @@ impl NodeContext {
             span_counters,
             tenancy: Arc::new(Tenancy::new(&settings)),
             access: Arc::new(access),
-            cluster_clock: Arc::new(ClusterClock::new(Arc::clone(&clock))),
+            cluster_clock,
             clock,
             metrics,
             notices,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use access::Sender;
 use arc_swap::ArcSwap;
-use model::{Clock, TenantId, TraceId};
+use model::{Clock as _, TenantId, TraceId};
 use parking_lot::Mutex;
 use query::reason::{Code, Reason};
 use sampling::adaptive::{NAME_BYTES_MAX, Served};
@@ -17,6 +17,8 @@ use sampling::records::{Records, Senders};
 use sampling::request::RequestRates;
 use sampling::{percent_of, position};
 use settings::LimitSettings;
+
+use crate::cluster_clock::ClusterClock;
 
 /// A service counts as polling for this long after its last request for a strategy.
 const POLL_LIFETIME: Duration = Duration::from_secs(300);
@@ -31,7 +33,7 @@ type Polls = BTreeMap<(Senders, String), Duration>;
 
 pub struct Sampler {
     limits: Arc<ArcSwap<LimitSettings>>,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ClusterClock>,
     /// Empty until the ring is open.
     records: ArcSwap<Records>,
     polls: Mutex<BTreeMap<TenantId, Polls>>,
@@ -51,7 +53,7 @@ fn senders_like(sender: &Sender) -> Senders {
 }
 
 impl Sampler {
-    pub(crate) fn new(limits: Arc<ArcSwap<LimitSettings>>, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(limits: Arc<ArcSwap<LimitSettings>>, clock: Arc<ClusterClock>) -> Self {
         Self {
             limits,
             clock,
@@ -70,7 +72,8 @@ impl Sampler {
 
     /// The rates for one request of this sender.
     pub fn rates_for(&self, sender: &Sender) -> RequestRates {
-        let (limits, records) = (self.limits.load(), self.records.load());
+        let limits = self.limits.load();
+        let records = self.records.load();
         let setting = limits.sampling(sender.tenant.as_str());
         // Until the tenant has its own record, the default rates must not drop more than its setting allows.
         let is_known = records.rates.contains_key(&sender.tenant)
@@ -134,7 +137,8 @@ impl Sampler {
     /// The strategy of a service for this sender, who polls for it. `None` if the tenant has none, or if the sender's grant
     /// fixes another service.
     pub fn poll(&self, sender: &Sender, service: &str) -> Option<Served> {
-        let (senders, records) = (senders_like(sender), self.records.load());
+        let senders = senders_like(sender);
+        let records = self.records.load();
         if senders.resource.get("service.name").is_some_and(|own| own != service) {
             return None;
         }
@@ -150,10 +154,8 @@ impl Sampler {
         )?;
         let mut polls = self.polls.lock();
         let has_room = polls.values().map(BTreeMap::len).sum::<usize>() < POLLS_MAX;
-        let (own, key) = (
-            polls.entry(sender.tenant.clone()).or_default(),
-            (senders, service.to_owned()),
-        );
+        let own = polls.entry(sender.tenant.clone()).or_default();
+        let key = (senders, service.to_owned());
         if own.contains_key(&key) || (has_room && own.len() < TENANT_POLLS_MAX && service.len() <= NAME_BYTES_MAX) {
             own.insert(key, self.clock.monotonic());
         }
@@ -162,7 +164,8 @@ impl Sampler {
 
     /// The services that poll this node. Forgets those that have stopped.
     pub fn polling_services(&self) -> Vec<(Senders, String)> {
-        let (mut polls, now) = (self.polls.lock(), self.clock.monotonic());
+        let mut polls = self.polls.lock();
+        let now = self.clock.monotonic();
         polls.retain(|_, own| {
             own.retain(|_, at| now.saturating_sub(*at) < POLL_LIFETIME);
             !own.is_empty()

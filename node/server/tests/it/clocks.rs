@@ -13,13 +13,13 @@ use crate::damaged_log::send_one;
 use crate::strict;
 
 const HOUR: i64 = 3_600 * 1_000_000_000;
-const YEAR: i64 = 365 * 24 * HOUR;
+pub(crate) const YEAR: i64 = 365 * 24 * HOUR;
 
 /// This machine's clock with an offset in nanoseconds.
 #[derive(Default)]
-struct WrongClock {
+pub(crate) struct WrongClock {
     system: SystemClock,
-    ahead_nanos: AtomicI64,
+    pub(crate) ahead_nanos: AtomicI64,
 }
 
 impl Clock for WrongClock {
@@ -34,7 +34,7 @@ impl Clock for WrongClock {
 }
 
 /// How far the ring's time is ahead of the true time, in nanoseconds.
-fn ring_offset_nanos(member: &Member) -> i64 {
+pub(crate) fn ring_offset_nanos(member: &Member) -> i64 {
     let ring = member.observer.ring().state.clock.unix_nanos;
     ring.checked_signed_diff(SystemClock::new().unix_nanos()).unwrap()
 }

@@ -1,14 +1,17 @@
-//! Tests of sampling at ingestion on a whole node: whole traces, weights, exemptions, reports and restarts.
+//! Tests of sampling at ingestion on whole nodes: whole traces, weights, exemptions, reports, restarts and wrong clocks.
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use model::TraceId;
 use serde_json::{Value, json};
 use settings::policy::Written;
 
-use crate::cluster::until;
+use crate::clocks::{WrongClock, YEAR, ring_offset_nanos};
+use crate::cluster::{LIVE, Member, start_with_clock, until};
 use crate::live_limits::now_unix_nanos;
-use crate::migration::{post, span};
+use crate::migration::{post, post_to, span};
 use crate::single_node::{Running, start_with};
 use crate::strict;
 use crate::test_server::new_client;
@@ -60,7 +63,8 @@ async fn send(node: &Running, path: &str, header: &str, request: Value) -> Strin
 async fn kept_traces_are_whole_and_count_for_the_others_everywhere() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), SETTINGS).await;
-    let (start, stored) = (now_unix_nanos() - 5_000_000_000, kept(1..1_001, 0.1));
+    let start = now_unix_nanos() - 5_000_000_000;
+    let stored = kept(1..1_001, 0.1);
     let mut roots = spans(1..1_001, 1, start);
     for root in &mut roots {
         root["attributes"] = json!([
@@ -140,7 +144,8 @@ async fn imports_and_salvaged_spans_are_never_sampled() {
 async fn a_resent_span_keeps_its_decision_through_a_new_rate_and_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), SETTINGS).await;
-    let (earlier, stored) = (spans(1..501, 1, now_unix_nanos()), kept(1..501, 0.1));
+    let earlier = spans(1..501, 1, now_unix_nanos());
+    let stored = kept(1..501, 0.1);
     post(&node, "/v1/traces", &earlier).await;
     node.stop().await;
 
@@ -177,4 +182,86 @@ async fn the_rate_limit_counts_only_the_kept_spans() {
     let node = start_with(folder.path(), limits).await;
     post(&node, "/v1/traces", &spans(1..2_001, 1, now_unix_nanos())).await;
     node.stop().await;
+}
+
+async fn get_json(member: &Member, path: &str) -> Value {
+    let response = strict::get(format!("http://{}{path}", member.http)).await.unwrap();
+    response.json().await.unwrap()
+}
+
+/// Sets the percentage on every member, and waits until each reports that it applies.
+async fn set_percent(members: &[Member], percent: f64) {
+    let command = json!({"command": "setLimits", "limits": {"defaults": {"sampling": {"percent": percent}}}});
+    for member in members {
+        let request = new_client().post(format!("http://{}/admin/v1/command", member.admin));
+        request.json(&command).send().await.unwrap().error_for_status().unwrap();
+    }
+    for member in members {
+        let has_rate = async || get_json(member, "/api/status/ingest").await["sampling"]["percent"] == percent;
+        until("the node reports the new rate", has_rate).await;
+    }
+}
+
+/// The ring's leader is a year behind, and another node is a year ahead.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_with_wrong_clocks_agree_and_a_new_rate_leaves_the_past_alone() {
+    const SECOND: u128 = 1_000_000_000;
+    let bucket = tempfile::tempdir().unwrap();
+    let clocks: [Arc<WrongClock>; 3] = Default::default();
+    let mut members: Vec<Member> = Vec::new();
+    for clock in &clocks {
+        let seeds = Vec::from_iter(members.iter().map(|member| Arc::clone(&member.peer)));
+        let folder = tempfile::tempdir().unwrap();
+        members.push(start_with_clock(clock.clone(), folder, bucket.path(), &seeds, "127.0.0.1:0", LIVE).await);
+    }
+    let is_settled = |member: &Member| member.observer.is_settled(3) && member.observer.ring_group().voters.len() == 3;
+    until("there are three voters", async || members.iter().all(is_settled)).await;
+    set_percent(&members, 50.0).await;
+    let is_leader = |member: &Member| member.observer.ring_group().leadership.is_leader;
+    let leader = members.iter().position(is_leader).unwrap();
+    clocks[leader].ahead_nanos.store(-YEAR, Ordering::SeqCst);
+    clocks[(leader + 1) % 3].ahead_nanos.store(YEAR, Ordering::SeqCst);
+    // A rate that began five seconds after the last command would then begin in the past.
+    let is_stale = async || ring_offset_nanos(&members[leader]) < -8 * SECOND as i64;
+    until("the ring's last command is eight seconds old", is_stale).await;
+
+    let before = now_unix_nanos();
+    let future = before + 1_800 * SECOND;
+    post_to(members[0].otlp_http, "/v1/traces", &spans(1..201, 1, before)).await;
+    post_to(members[0].otlp_http, "/v1/traces", &spans(401..601, 7, future)).await;
+    set_percent(&members, 25.0).await;
+    let after = now_unix_nanos() + SECOND;
+    for (id, member) in (1..).zip(&members) {
+        post_to(member.otlp_http, "/v1/traces", &spans(1..201, id, before)).await;
+        post_to(member.otlp_http, "/v1/traces", &spans(201..401, 3 + id, after)).await;
+        post_to(member.otlp_http, "/v1/traces", &spans(401..601, 7, future)).await;
+    }
+
+    let range = format!("start={}&end={}", before / SECOND - 60, future / SECOND + 60);
+    let count = async |id: u32, is_weighted: bool| {
+        let query = format!("%7Bname%3D%22s{id}%22%7D%7Ccount_over_time()with(extrapolate={is_weighted})");
+        let answer = get_json(
+            &members[(leader + 2) % 3],
+            &format!("/api/metrics/query?{range}&q={query}"),
+        )
+        .await;
+        answer["series"][0]["value"]
+            .as_f64()
+            .unwrap_or_else(|| panic!("{answer}"))
+    };
+    for (ids, traces, rate) in [(1..4, 1..201, 0.5), (4..7, 201..401, 0.25)] {
+        let stored = kept(traces, rate);
+        for id in ids {
+            assert_eq!(
+                [count(id, false).await, count(id, true).await],
+                [stored, stored / rate],
+                "s{id}"
+            );
+        }
+    }
+    // The copies of a span from the future have different rates, and still count once.
+    assert_eq!(count(7, false).await, kept(401..601, 0.5));
+    for member in members {
+        member.stop().await;
+    }
 }

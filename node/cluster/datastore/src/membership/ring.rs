@@ -244,6 +244,16 @@ impl RingClient {
             .clamp(ring, ring.saturating_add(nanos(age)))
     }
 
+    /// As [`RingClient::current_unix_nanos`], but a slow wall clock does not hold the result back. Use it for a time that must not
+    /// lie in the past, because the last command may be half a minute old.
+    pub(crate) fn latest_unix_nanos(&self) -> u64 {
+        if self.peers.is_none() {
+            return self.unix_nanos();
+        }
+        let (ring, age) = self.time_with_age();
+        ring.saturating_add(nanos(age))
+    }
+
     /// The ring's time, and for how long this node has seen it.
     fn time_with_age(&self) -> (u64, Duration) {
         let mut seen = self.seen_time.lock();

@@ -79,7 +79,8 @@ impl RateController {
         let report = self.reports.of_cluster(&[]).await;
         let records = self.store.newest().await?;
         self.incomplete_since = (!report.is_complete()).then(|| self.incomplete_since.unwrap_or_else(Instant::now));
-        let (received, own) = (report.received(), &report.nodes[0].wanted);
+        let received = report.received();
+        let own = &report.nodes[0].wanted;
         let round = Round {
             wanted: report
                 .nodes
@@ -95,7 +96,7 @@ impl RateController {
             start_unix_nanos: self
                 .store
                 .ring
-                .current_unix_nanos()
+                .latest_unix_nanos()
                 .saturating_add(lead.as_nanos() as u64),
         };
         // Live spans first, so that a flush between the two reads hides no tenant.

@@ -119,7 +119,7 @@ impl StrategyController {
         if strategies.is_empty() && known.is_empty() {
             return Ok(());
         }
-        let now = self.store.ring.current_unix_nanos();
+        let now = self.store.ring.latest_unix_nanos();
         let end = now.saturating_sub(EXPORT_DELAY_NANOS) / INTERVAL_NANOS * INTERVAL_NANOS;
         let first = end.saturating_sub(u64::from(INTERVALS) * INTERVAL_NANOS);
         let idle = Vec::from_iter((0..u64::from(INTERVALS)).map(|at| Interval {
@@ -136,7 +136,8 @@ impl StrategyController {
                 operations.entry(operation.clone()).or_insert_with(|| idle.clone());
             }
         }
-        let (mut services, mut unproven) = (BTreeMap::new(), Vec::new());
+        let mut services = BTreeMap::new();
+        let mut unproven = Vec::new();
         for (name, operations) in &roots {
             let mut service = known
                 .get(name)

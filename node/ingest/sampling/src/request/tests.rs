@@ -87,7 +87,8 @@ proptest! {
 
     #[test]
     fn a_damaged_request_that_can_be_sampled_can_be_weighted(at in 0..200_usize, byte: u8) {
-        let (rates, mut sent) = (sampling(&[(0, 0.5)]), request(&[Vec::from_iter((1..5).map(|trace| span(trace, 5, "a=b")))]));
+        let rates = sampling(&[(0, 0.5)]);
+        let mut sent = request(&[Vec::from_iter((1..5).map(|trace| span(trace, 5, "a=b")))]);
         let at = at % sent.len();
         sent[at] = byte;
         if let Ok(Some((kept, _))) = rates.sample(&sent) {
@@ -108,6 +109,39 @@ fn invalid_ids_are_passed_on_and_a_span_without_a_time_has_the_latest_rate() {
         &[vec![short, span(0, 20, ""), span(1, 0, "")]],
     );
     assert_eq!((stored[0].len(), dropped), (2, 1));
+}
+
+#[test]
+fn a_later_rate_changes_only_the_spans_that_start_after_it() {
+    const NOW: u64 = 1_800_000_000_000_000_000;
+    const YEAR: u64 = 365 * 24 * 3_600 * 1_000_000_000;
+    let before = sampling(&[(NOW - YEAR, 0.5)]);
+    let after = sampling(&[(NOW - YEAR, 0.5), (NOW, 0.1)]);
+    for (start, expected) in [
+        (1, [1.0, 1.0]),
+        (NOW - YEAR - 1, [1.0, 1.0]),
+        (NOW - YEAR, [0.5, 0.5]),
+        (NOW - 1, [0.5, 0.5]),
+        // A span from the future has the latest rate, so that it stays with the other spans of its trace.
+        (NOW + YEAR, [0.5, 0.1]),
+        (u64::MAX, [0.5, 0.1]),
+    ] {
+        let sent = Vec::from_iter((1..200).map(|trace| span(trace, start, "")));
+        for (rates, rate) in [&before, &after].into_iter().zip(expected) {
+            let state = if rate < 1.0 {
+                format!("vivace=ingest:{rate}")
+            } else {
+                String::new()
+            };
+            let kept = (1..200_u128).filter(|trace| position(&TraceId(trace.to_be_bytes())) < rate);
+            let kept = Vec::from_iter(kept.map(|trace| span(trace, start, &state)));
+            assert_eq!(
+                ingest(rates, std::slice::from_ref(&sent)).0,
+                [kept],
+                "{start} at {rate}"
+            );
+        }
+    }
 }
 
 #[test]
