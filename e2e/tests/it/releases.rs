@@ -175,6 +175,66 @@ async fn an_incident_of_0_6_gets_no_all_clear_until_its_requests_recover() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn sampling_starts_only_when_a_cluster_of_0_6_is_finalized() {
+    const TENANT: &str = "sampled";
+    const TRACES: u64 = 200;
+    let archive = archives().join("0.6.0-0b3eb6f2.tar.zst");
+    let _addresses = lock(&archive).await;
+    let (_scratch, release) = unpack(&archive, "sampling");
+    let mut settings = settings(&release);
+    settings["limits"]["tenants"][TENANT] = json!({"sampling": {"percent": 10}});
+    let program = binary();
+    let starting = (0..3).map(async |number| {
+        let settings = release.as_member(number, settings.clone());
+        start(&release, &program, &member_name(number), settings).await
+    });
+    let members = join_all(starting).await;
+    wait_for_upgrade(&release, &members).await;
+    let reader = Tempo::new(&members[0].node.http_url(), Some(TENANT)).unwrap();
+    let has_notice = async || {
+        let page = reader.get("/status", "text/plain").await.unwrap().text().await.unwrap();
+        page.contains("sampling starts only after the upgrade is finalized")
+    };
+    let mut otlp = Otlp::http(&members[0].node.otlp_http_url(), Some(TENANT)).unwrap();
+    // Sends new traces that start now, and returns how many of them are stored.
+    let mut stored = async || {
+        let mut spans = requests(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs(), TRACES, |_| false);
+        let start = spans[0].start_time_unix_nano;
+        for span in &mut spans {
+            span.start_time_unix_nano = start;
+            span.end_time_unix_nano = start + 1;
+        }
+        eventually("accepted spans", 30, async || {
+            otlp.export(export(spans.clone())).await == Reply::Accepted
+        })
+        .await;
+        let mut found = 0;
+        for span in spans {
+            let trace = reader.trace(span.trace_id.try_into().unwrap()).await.unwrap();
+            found += u64::from(!trace.resource_spans.is_empty());
+        }
+        found
+    };
+
+    eventually("the notice of sampling", 30, has_notice).await;
+    // A rate would apply after one round of the controller and its lead, which are 7.5 seconds.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(stored().await, TRACES);
+
+    let finalize = json!({"command": "finalize", "format": FORMER_LEVEL + 1});
+    eventually("the finalized upgrade", 30, async || {
+        let outcomes = join_all(members.iter().map(|member| member.run(finalize.clone()))).await;
+        outcomes.iter().any(Result::is_ok)
+    })
+    .await;
+    eventually("a tenth of the traces", 60, async || {
+        (1..TRACES / 4).contains(&stored().await)
+    })
+    .await;
+    assert!(!has_notice().await);
+}
+
 /// Reserves the addresses on which a fixture's members listen, also against other processes.
 async fn lock(archive: &Path) -> File {
     let file = File::open(archive).unwrap();
