@@ -96,7 +96,8 @@ fn of_limits(old: &Limits, new: &Limits, is_multitenant: bool) -> Vec<Finding> {
 /// The new traces that are lost because a sampling rate falls.
 fn sampled_out(old: &Limits, new: &Limits) -> Vec<Finding> {
     let mut lost = Vec::new();
-    let (percent, former) = (new.sampling.percent_max(), old.sampling.percent_max());
+    let percent = new.sampling.percent_max();
+    let former = old.sampling.percent_max();
     if percent < former {
         lost.push(format!(
             "new traces that sampling drops, failed ones too: it keeps {percent} % instead of {former} %"

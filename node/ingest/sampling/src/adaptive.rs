@@ -123,10 +123,8 @@ impl Operation {
         self.since_unix_nanos = self.since_unix_nanos.min(now);
         let is_stated = self.is_stated(intervals);
         let settled = self.settled(intervals, is_stated);
-        let (sum, seconds) = (
-            Interval::sum(settled),
-            (settled.len() as u64 * INTERVAL_NANOS / SECOND) as f64,
-        );
+        let sum = Interval::sum(settled);
+        let seconds = (settled.len() as u64 * INTERVAL_NANOS / SECOND) as f64;
         let arrived = sum.arrived / seconds;
         if !settled.is_empty() {
             let has_followed = self.expected.take().map(|expected| expected.was_followed(arrived));

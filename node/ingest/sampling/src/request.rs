@@ -53,7 +53,8 @@ struct Head<'a> {
 
 impl<'a> Head<'a> {
     fn read(span: &'a [u8]) -> Result<Self, Malformed> {
-        let (mut head, mut fields) = (Self::default(), Fields::new(span));
+        let mut head = Self::default();
+        let mut fields = Fields::new(span);
         let (mut start, mut end) = (0, 0);
         while let Some(entry) = fields.next_field()? {
             match entry.number {

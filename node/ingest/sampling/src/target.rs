@@ -95,7 +95,8 @@ impl Round {
         let known = records.rates.keys().chain(self.spans_per_minute.keys()).cloned();
         let mut changes = Vec::new();
         for tenant in BTreeSet::from_iter(named.chain(known)) {
-            let (own, schedule) = (records.rates.get(&tenant), records.rates_of(&tenant));
+            let own = records.rates.get(&tenant);
+            let schedule = records.rates_of(&tenant);
             let rate = self.next_rate(&tenant, schedule);
             let next = with_rate(schedule, Some(&tenant), rate);
             let has_setting = self.wanted.tenants.contains_key(tenant.as_str());
@@ -124,8 +125,10 @@ impl Round {
     }
 
     fn next_rate(&self, tenant: &TenantId, schedule: &Schedule) -> f64 {
-        let (setting, now) = (self.wanted.of_tenant(tenant.as_str()), self.start_unix_nanos);
-        let (current, ceiling) = (schedule.at(now), rate_of(setting.percent_max()));
+        let setting = self.wanted.of_tenant(tenant.as_str());
+        let now = self.start_unix_nanos;
+        let current = schedule.at(now);
+        let ceiling = rate_of(setting.percent_max());
         let Some(target) = setting.spans_per_second.filter(|_| current <= ceiling) else {
             return ceiling;
         };

@@ -465,7 +465,8 @@ async fn run_node(
     while let Some(request) = requests.recv().await {
         match request {
             Request::Ingest { tenant, body, done } => {
-                let (ingest, body) = (Arc::clone(&backend.ingest), sampled(&sampler, &tenant, body));
+                let ingest = Arc::clone(&backend.ingest);
+                let body = sampled(&sampler, &tenant, body);
                 tokio::spawn(async move {
                     let _ = done.send(ingest.ingest(tenant, body).await);
                 });

@@ -28,7 +28,8 @@ impl Receiver {
         let sampled = if message.len() <= SAMPLED_INLINE_BYTES_MAX {
             rates.sample(&message)
         } else {
-            let (rates, message) = (rates.clone(), message.clone());
+            let rates = rates.clone();
+            let message = message.clone();
             self.cpu.run(move || rates.sample(&message)).await?
         };
         if sampled.is_err() {

@@ -120,7 +120,8 @@ impl ClusterReport {
 
     /// Why [`ClusterReport::received`] is too low, if it is.
     pub(crate) fn gap(&self) -> Option<String> {
-        let (silent, nodes) = (self.members - self.nodes.len(), self.members);
+        let silent = self.members - self.nodes.len();
+        let nodes = self.members;
         (silent > 0).then(|| format!("received spans lack those of {silent} of {nodes} nodes, which did not answer"))
     }
 

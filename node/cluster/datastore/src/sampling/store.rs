@@ -47,7 +47,8 @@ impl RecordStore {
     /// Gives the sampler the records that have changed in this node's view of the ring. Returns the version of the ring's map.
     pub(super) fn load(&self) -> u64 {
         let mut loaded = self.loaded.lock();
-        let (view, mut records) = (self.ring.ring_view(), Records::clone(&self.sampler.records()));
+        let view = self.ring.ring_view();
+        let mut records = Records::clone(&self.sampler.records());
         let stored = &view.state.tenants;
         loaded.retain(|name, (version, key)| {
             let is_current = stored.get(name).is_some_and(|record| record.version == *version);
@@ -103,7 +104,8 @@ impl RecordStore {
         let body = match change {
             Change::Remove(key) => Body::RemoveTenant(name_of(&key)?),
             Change::Put(record) => {
-                let (tenant, view) = (name_of(&record.key())?, self.ring.ring_view());
+                let tenant = name_of(&record.key())?;
+                let view = self.ring.ring_view();
                 let has_room = view.state.tenants.len() < RECORDS_MAX || view.state.tenants.contains_key(&tenant);
                 ensure!(has_room, "the ring holds {RECORDS_MAX} records already");
                 let settings = serde_json::to_vec(&record)?.into();

@@ -28,24 +28,26 @@ struct Second {
 
 /// Runs half an hour. `traffic` gives the requests of each second.
 fn run(sdk: Sdk, traffic: impl Fn(u64) -> u64) -> Vec<Second> {
-    let (mut service, mut fetched) = (Service::default(), 1.0);
-    let (mut seconds, mut ids) = (Vec::<Second>::new(), Vec::new());
+    let mut service = Service::default();
+    let mut fetched = 1.0;
+    let mut seconds = Vec::<Second>::new();
+    let mut ids = Vec::new();
     for second in 0..1_800 {
-        let (now, mut operation) = (
-            START + second * SECOND,
-            service.operations.remove("GET").unwrap_or_default(),
-        );
+        let now = START + second * SECOND;
+        let mut operation = service.operations.remove("GET").unwrap_or_default();
         if second % 60 == 37 && sdk != Sdk::Ignoring {
             fetched = operation.rate;
         }
-        let (mut sent, mut weighted) = (0.0, 0.0);
+        let mut sent = 0.0;
+        let mut weighted = 0.0;
         for request in 0..traffic(second) {
             let id = XxHash3_128::oneshot(&(second << 32 | request).to_le_bytes());
             let chosen = if sdk == Sdk::SilentAtRandom { id >> 64 } else { id };
             if (chosen as i64).unsigned_abs() as f64 >= fetched * i64::MAX as f64 {
                 continue;
             }
-            let (trace, assumed) = (TraceId(id.to_be_bytes()), operation.assumed.at(now));
+            let trace = TraceId(id.to_be_bytes());
+            let assumed = operation.assumed.at(now);
             sent += 1.0;
             weighted += match sdk {
                 Sdk::Stating => 1.0 / fetched,

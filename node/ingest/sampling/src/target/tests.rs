@@ -32,10 +32,8 @@ fn at(second: u64, limits: &str) -> Round {
 
 /// The schedule of a target of 1,000 spans per second. `traffic` gives the spans of each second.
 fn controlled(seconds: u64, traffic: impl Fn(u64) -> u64) -> Schedule {
-    let (mut records, mut round) = (
-        Records::default(),
-        at(0, "{defaults: {sampling: {spans_per_second: 1000}}}"),
-    );
+    let mut records = Records::default();
+    let mut round = at(0, "{defaults: {sampling: {spans_per_second: 1000}}}");
     for second in (0..seconds).step_by(5) {
         round.spans_per_minute = [(shop(), (second.saturating_sub(60)..second).map(&traffic).sum())].into();
         round.start_unix_nanos = START + (second + 5) * SECOND;
@@ -71,7 +69,8 @@ fn steady_traffic_of_any_size_settles_just_below_the_target() {
 fn a_tenfold_change_cuts_less_than_one_kept_trace_in_a_hundred() {
     let schedule = controlled(500, |second| if second < 300 { 1_000 } else { 10_000 });
     let changing = Vec::from(schedule.clone())[0].0..schedule.changed_before(u64::MAX) + STEP_INTERVAL;
-    let (mut kept, mut cut) = (0, 0);
+    let mut kept = 0;
+    let mut cut = 0;
     for start in changing.step_by(1_000_000) {
         // The spans of a trace start within 0 to 1 seconds.
         let times = [start, start + start / 1_000_000 * 7_919 % 1_000 * 1_000_000];

@@ -144,7 +144,8 @@ impl Facts {
             self.add_at_least(&format!("{tenant}'s trace size"), limits.trace_bytes_max.0);
             self.add_at_least(&format!("{tenant}'s spans in a trace"), limits.trace_spans_max.into());
             self.add_at_least(&format!("{tenant}'s live traces"), limits.live_traces_max.into());
-            let (percent, target) = (limits.sampling.percent_max(), limits.sampling.spans_per_second);
+            let percent = limits.sampling.percent_max();
+            let target = limits.sampling.spans_per_second;
             self.add_at_least(&format!("{tenant}'s sampled share"), (percent * 1e6) as u64);
             self.add_at_least(&format!("{tenant}'s sampled spans"), target.unwrap_or(u64::MAX));
             for (service, operation) in [("web", "pay"), ("other", "other")] {

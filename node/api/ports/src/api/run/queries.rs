@@ -61,7 +61,8 @@ impl Api {
             .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
         answer.replace_trace(named)?;
         if answer.trace.is_empty() && !answer.is_picked {
-            let (sampler, retention) = (&self.context.sampler, caller.limits.retention.duration());
+            let sampler = &self.context.sampler;
+            let retention = caller.limits.retention.duration();
             let reason = |tenant| sampler.reason_for_missing(tenant, &trace_id, retention);
             answer.stats.missing.extend(caller.tenants.iter().filter_map(reason));
         }
