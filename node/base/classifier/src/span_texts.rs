@@ -1,5 +1,7 @@
 //! Collects the texts of some spans from which fingerprints are made. The caller knows the storage, and gives one source at a time.
 
+use std::borrow::Cow;
+
 use fingerprint::Source;
 use model::ValueRef;
 use model::column::{ColumnView, Rows, Values};
@@ -130,7 +132,9 @@ impl<const N: usize> SpanTexts<N> {
 
     /// Passes the texts with these numbers to `read`.
     pub fn with<T>(&self, numbers: [u32; N], read: impl FnOnce([&str; N]) -> T) -> T {
-        let texts = numbers.map(|number| String::from_utf8_lossy(self.texts.get(number)));
+        // The strict check reads a word at a time, and the lossy one a byte.
+        let text_of = |bytes| str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed);
+        let texts = numbers.map(|number| text_of(self.texts.get(number)));
         read(texts.each_ref().map(|text| &**text))
     }
 }

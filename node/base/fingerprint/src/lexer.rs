@@ -58,13 +58,26 @@ impl Lexer {
         }
     }
 
-    pub(crate) fn tokens<'t>(&self, mut text: &'t str) -> impl Iterator<Item = (Token, &'t str)> {
+    pub(crate) fn tokens<'t>(&self, text: &'t str) -> impl Iterator<Item = (Token, &'t str)> {
+        self.tokens_with(text, |_| None)
+    }
+
+    /// `shortcut` spares the automaton: it may return the first token of a text and its length, if the table gives the same.
+    #[inline]
+    pub(crate) fn tokens_with<'t>(
+        &self,
+        mut text: &'t str,
+        shortcut: impl Fn(&[u8]) -> Option<(Token, usize)>,
+    ) -> impl Iterator<Item = (Token, &'t str)> {
         let mut cache = self.caches.get();
         std::iter::from_fn(move || {
-            let found = self.first_token(&mut cache, text.as_bytes())?;
+            let (kind, length) = shortcut(text.as_bytes()).or_else(|| {
+                let found = self.first_token(&mut cache, text.as_bytes())?;
+                Some((self.tokens[found.pattern().as_usize()], found.offset()))
+            })?;
             let token;
-            (token, text) = text.split_at(found.offset());
-            Some((self.tokens[found.pattern().as_usize()], token))
+            (token, text) = text.split_at(length);
+            Some((kind, token))
         })
     }
 

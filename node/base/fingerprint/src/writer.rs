@@ -38,7 +38,7 @@ impl Writer {
     }
 
     pub(crate) fn literal(&mut self) {
-        let is_negative = |rest: &str| rest.trim_end().ends_with(['(', '[', ',', ':', '=', '<', '>']);
+        let is_negative = |rest: &str| without_end_space(rest).ends_with(['(', '[', ',', ':', '=', '<', '>']);
         if self.out.strip_suffix('-').is_some_and(is_negative) {
             self.out.pop();
         }
@@ -59,16 +59,17 @@ impl Writer {
     }
 
     /// Whether the last word is this one, in any case.
+    #[inline]
     pub(crate) fn follows(&self, word: &str) -> bool {
-        let written = self.out.trim_end().as_bytes();
+        let written = without_end_space(&self.out).as_bytes();
         let start = written.len().saturating_sub(word.len());
-        let is_whole = written[..start].last().is_none_or(|byte| matches!(byte, b' ' | b')'));
-        is_whole && written[start..].eq_ignore_ascii_case(word.as_bytes())
+        let is_whole = || written[..start].last().is_none_or(|byte| matches!(byte, b' ' | b')'));
+        written[start..].eq_ignore_ascii_case(word.as_bytes()) && is_whole()
     }
 
     /// Whether a value must come next.
     pub(crate) fn expects_value(&self) -> bool {
-        self.out.trim_end().ends_with(['(', ',', '='])
+        without_end_space(&self.out).ends_with(['(', ',', '='])
     }
 
     /// Drops the rest of a list that the sender has cut.
@@ -82,7 +83,7 @@ impl Writer {
     }
 
     fn before_comma(&self) -> Option<&str> {
-        Some(self.out.trim_end().strip_suffix(',')?.trim_end())
+        Some(without_end_space(without_end_space(&self.out).strip_suffix(',')?))
     }
 
     fn open_bracket(&mut self) {
@@ -100,5 +101,15 @@ impl Writer {
         let is_repeated = |previous: &Range<usize>| open.is_row || self.out[previous.clone()] == self.out[open.start..];
         self.closed = open.previous.filter(is_repeated).unwrap_or(open.start..self.out.len());
         self.out.truncate(self.closed.end);
+    }
+}
+
+/// [`str::trim_end`], without decoding a character if the text ends in ASCII and at most one space.
+#[inline]
+fn without_end_space(text: &str) -> &str {
+    match text.as_bytes() {
+        [.., b'!'..=b'~'] => text,
+        [.., b'!'..=b'~', b' '] => &text[..text.len() - 1],
+        _ => text.trim_end(),
     }
 }
