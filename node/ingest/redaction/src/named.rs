@@ -153,7 +153,19 @@ impl Target {
 
 /// The secrets in a text, ascending and disjoint. They include the `known` ones, which the text's place has revealed.
 pub(crate) fn find(target: Target, text: &[u8], known: Vec<Secret>) -> Vec<Secret> {
-    let mut found = Layer::search(target, text, 0);
+    find_by_hints(target, text, target.hints(text), known)
+}
+
+/// [`find`] for the credentials in the value of the attribute at `path`, including those that only a statement has.
+pub(crate) fn credentials_at(path: &[u8], text: &[u8], argument: Option<Secret>) -> Vec<Secret> {
+    let hints = screen::hints(text);
+    let mut known = attributes::in_statement(path, text, hints);
+    known.extend(argument);
+    find_by_hints(Target::Credentials, text, hints, known)
+}
+
+fn find_by_hints(target: Target, text: &[u8], hints: Hints, known: Vec<Secret>) -> Vec<Secret> {
+    let mut found = Layer::search(target, text, hints, 0);
     found.extend(known);
     found.retain(|secret| !begins_in_replacement(text, secret.range.start));
     if found.is_empty() {
@@ -197,8 +209,7 @@ struct Layer<'t> {
 }
 
 impl<'t> Layer<'t> {
-    fn search(target: Target, text: &'t [u8], depth: usize) -> Vec<Secret> {
-        let hints = target.hints(text);
+    fn search(target: Target, text: &'t [u8], hints: Hints, depth: usize) -> Vec<Secret> {
         if depth > DEPTH_MAX || hints == Hints::NONE {
             return Vec::new();
         }
@@ -326,6 +337,10 @@ impl<'t> Layer<'t> {
         if let Some(unescaped) = unescaped.filter(Decoded::had_escapes) {
             return self.add_decoded(&unescaped, None);
         }
+        // Searching for a byte is many times faster than splitting the text.
+        if !text.contains(&b'%') && !text.contains(&b'+') {
+            return;
+        }
         for value in escapes::url_values(all, part) {
             let decoded = Encoding::Url.decode(all, value);
             if decoded.had_escapes() {
@@ -336,7 +351,14 @@ impl<'t> Layer<'t> {
 
     /// Adds the `known` secret of a decoded part, or else those that a search finds.
     fn add_decoded(&mut self, decoded: &Decoded, known: Option<Secret>) {
-        let search = || Layer::search(self.target, &decoded.text, self.depth + 1);
+        let search = || {
+            Layer::search(
+                self.target,
+                &decoded.text,
+                self.target.hints(&decoded.text),
+                self.depth + 1,
+            )
+        };
         for mut secret in known.map_or_else(search, |secret| vec![secret]) {
             secret.range = decoded.source(secret.range.start)..decoded.source(secret.range.end);
             secret.encodings.push(decoded.encoding);

@@ -17,7 +17,7 @@ use model::value::field;
 use crate::Redactor;
 use crate::hash::hash;
 use crate::named::attributes::{self, SecretKey};
-use crate::named::{self, RuleSet, Secret, Target, screen};
+use crate::named::{self, RuleSet, Secret, screen};
 use crate::rule::{Action, redact_found};
 
 /// Maximum bytes of the joined keys of all values inside maps, for each byte of a request. Rules are matched against
@@ -193,9 +193,7 @@ impl<'a> RequestEditor<'a, '_> {
         if is_kept || !self.redactor.named.overlaps(RuleSet::IN_TEXTS) {
             return Vec::new();
         }
-        let mut known = attributes::in_statement(place.path(), text);
-        known.extend(argument.map(|(_, secret)| secret));
-        named::find(Target::Credentials, text, known)
+        named::credentials_at(place.path(), text, argument.map(|(_, secret)| secret))
     }
 
     fn redact(&mut self, place: &Place, text: &[u8], credentials: Vec<Secret>) -> Option<Vec<u8>> {

@@ -6,7 +6,7 @@ use model::value::field;
 use super::commands::{self, Source, Word};
 use super::credentials::in_member;
 use super::names::Name;
-use super::screen::{Hints, hints};
+use super::screen::Hints;
 use super::values::{is_measurement, is_path, is_placeholder, is_secret};
 use super::words::{ends_in, is_among};
 use super::{RuleSet, Secret, is_json};
@@ -123,8 +123,8 @@ pub(crate) fn in_arguments<'a>(path: &[u8], value: &'a [u8]) -> Vec<(&'a [u8], S
 }
 
 /// The secrets in a text that are known only because its key says that it is a statement.
-pub(crate) fn in_statement(path: &[u8], text: &[u8]) -> Vec<Secret> {
-    if source(path) != Source::Statement || !hints(text).has(Hints::COMMAND) || is_json(text) {
+pub(super) fn in_statement(path: &[u8], text: &[u8], hints: Hints) -> Vec<Secret> {
+    if source(path) != Source::Statement || !hints.has(Hints::COMMAND) || is_json(text) {
         return Vec::new();
     }
     let found = commands::in_text(text, Source::Statement).into_iter();

@@ -99,20 +99,33 @@ fn classes(text: &[u8]) -> u8 {
 
 #[inline]
 pub(super) fn hints(text: &[u8]) -> Hints {
-    // A long text nearly always has every class.
-    hints_of_classes(text, if text.len() > 96 { u8::MAX } else { classes(text) })
+    hints_of_classes(text, likely_classes(text), Extent::AllHints)
+}
+
+/// How far a text is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    /// Enough to tell whether it has any hint. A text that has one is read again for its searches.
+    FirstHint,
+    AllHints,
+}
+
+/// A long text nearly always has every class.
+#[inline]
+fn likely_classes(text: &[u8]) -> u8 {
+    if text.len() > 96 { u8::MAX } else { classes(text) }
 }
 
 #[inline]
-fn hints_of_classes(text: &[u8], classes: u8) -> Hints {
+fn hints_of_classes(text: &[u8], classes: u8, extent: Extent) -> Hints {
     let may_hold_token = text.len() >= TOKEN_BYTES_MIN && classes & DIGIT_OR_CAPITAL != 0;
     match classes & SIGN != 0 || may_hold_token {
-        true => scan(text, classes, may_hold_token),
+        true => scan(text, classes, may_hold_token, extent),
         false => Hints::NONE,
     }
 }
 
-fn scan(text: &[u8], classes: u8, may_hold_token: bool) -> Hints {
+fn scan(text: &[u8], classes: u8, may_hold_token: bool, extent: Extent) -> Hints {
     let mut hints = Hints::NONE;
     hints.add_if(Hints::TOKEN, tokens::may_begin(text));
     hints.add_if(Hints::COMMAND, starts_option(text));
@@ -124,6 +137,8 @@ fn scan(text: &[u8], classes: u8, may_hold_token: bool) -> Hints {
     while let Some(offset) = rest.iter().position(|byte| CLASSES[usize::from(*byte)] & wanted != 0) {
         let (byte, before) = (rest[offset], &text[..text.len() - rest.len() + offset]);
         rest = &rest[offset + 1..];
+        #[cfg(test)]
+        tests::SCANNED_BYTES.set(tests::SCANNED_BYTES.get() + offset + 1);
         if tokens::may_begin(rest) {
             hints.0 |= Hints::TOKEN.0;
         }
@@ -134,6 +149,9 @@ fn scan(text: &[u8], classes: u8, may_hold_token: bool) -> Hints {
             has_colon |= byte == b':';
             hints.add_if(Hints::ADDRESS, byte == b'@' && has_colon);
             hints.0 |= of_sign(before, byte, rest).0;
+        }
+        if hints != Hints::NONE && extent == Extent::FirstHint {
+            break;
         }
     }
     hints
@@ -267,16 +285,37 @@ pub(crate) fn is_harmless(pair: &[u8]) -> bool {
     read.is_plain
         && !may_denote_secret(read.key)
         && (key_classes & COOKIE_LETTERS != COOKIE_LETTERS || !super::attributes::is_below_cookies(read.key))
-        && hints_of_classes(read.key, key_classes) == Hints::NONE
-        && hints(text) == Hints::NONE
+        && hints_of_classes(read.key, key_classes, Extent::FirstHint) == Hints::NONE
+        && hints_of_classes(text, likely_classes(text), Extent::FirstHint) == Hints::NONE
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use model::Value;
     use model::value::key_value;
 
     use super::*;
+
+    thread_local! {
+        pub(super) static SCANNED_BYTES: Cell<usize> = const { Cell::new(0) };
+    }
+
+    #[test]
+    fn a_long_statement_with_a_hint_is_screened_once() {
+        let statement = format!(
+            "INSERT INTO t (a, b) VALUES {}(1, 'a')",
+            "(17, 'left at the door'), ".repeat(300)
+        );
+        let before = SCANNED_BYTES.get();
+        assert!(!is_harmless(&key_value(
+            b"db.statement",
+            &Value::String(statement.clone())
+        )));
+        assert!(crate::named::credentials_at(b"db.statement", statement.as_bytes(), None).is_empty());
+        assert!((SCANNED_BYTES.get() - before).abs_diff(statement.len()) < 50);
+    }
 
     #[test]
     fn ordinary_attributes_are_harmless_and_secrets_names_and_maps_are_not() {
