@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use comparison::conditions::all_of;
 use counts::{Details, Series, Service, Table, Tally};
+use hashbrown::HashMap;
 use model::weight::ONE;
 
 use crate::name::Name;
@@ -101,6 +102,11 @@ impl<'a> Found<'a> {
         }
     }
 
+    /// The position in a list.
+    fn rank(&self) -> (Reverse<(u64, u64)>, &Name<'a>) {
+        (Reverse((self.failing, self.total.weight)), &self.name)
+    }
+
     fn status(&self) -> Status {
         self.judgement.map_or(Status::Unknown, |judgement| judgement.status)
     }
@@ -124,7 +130,7 @@ pub fn list<'a>(
     text: Option<&str>,
     limit: usize,
 ) -> Listing {
-    let mut by_name = BTreeMap::<_, Vec<_>>::new();
+    let mut by_name = HashMap::<_, Vec<_>>::with_capacity(window.table.keys().len());
     for series in window.series(selection) {
         by_name.entry(Name::of(series.key)).or_default().push(series);
     }
@@ -143,12 +149,17 @@ pub fn list<'a>(
         unknown: count(Status::Unknown),
     };
     groups.retain(|group| statuses.contains(&group.status()));
-    groups.sort_by_key(|group| Reverse((group.failing, group.total.weight)));
+    let mut first = Vec::from_iter(&groups);
+    if first.len() > limit {
+        first.select_nth_unstable_by_key(limit, |group| group.rank());
+        first.truncate(limit);
+    }
+    first.sort_unstable_by_key(|group| group.rank());
     let written = |group| written(group, window, history, selection, Size::IN_LIST);
     Listing {
         group_count: groups.len(),
         status_counts,
-        groups: groups.iter().take(limit).map(written).collect(),
+        groups: first.into_iter().map(written).collect(),
     }
 }
 

@@ -1,9 +1,9 @@
 //! The errors of the whole retention by day.
 
-use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
-use counts::{Breakdown, DAY_MINUTES, Details, Plan, Scanning, Series, Table, Tally};
+use counts::{Breakdown, DAY_MINUTES, Details, Plan, Scanning, Seen, Series, Table, Tally, Text};
+use hashbrown::HashMap;
 
 use crate::name::Name;
 use crate::release::{Release, has_brought};
@@ -11,42 +11,68 @@ use crate::renaming::FormerError;
 use crate::status::{Day, Evidence, Judgement};
 use crate::{GroupId, Status};
 
-/// The days of some series together.
+/// The days of some series together, ascending.
 #[derive(Debug, Default)]
-struct Days(BTreeMap<u32, Tally>);
+struct Days(Vec<(u32, Tally)>);
 
 impl Days {
     fn of(series: &[Series<'_>]) -> Self {
+        #[cfg(test)]
+        tests::SUMMED_GROUPS.set(tests::SUMMED_GROUPS.get() + 1);
         let mut days = Self::default();
         series.iter().for_each(|series| days.add(*series));
         days
     }
 
-    /// All days as one.
-    fn whole(&self) -> Option<Day> {
-        self.list().into_iter().reduce(|earlier, later| Day {
-            first: earlier.first,
-            last: later.last,
-            count: earlier.count + later.count,
-        })
-    }
-
     fn add(&mut self, series: Series<'_>) {
         for (day, tally) in series.points() {
-            self.0.entry(day).or_default().add(&tally);
+            match self.0.binary_search_by_key(&day, |(known, _)| *known) {
+                Ok(at) => self.0[at].1.add(&tally),
+                Err(at) => self.0.insert(at, (day, tally)),
+            }
         }
     }
 
     fn list(&self) -> Vec<Day> {
-        let day = |tally: &Tally| {
-            let seen = tally.details.as_ref()?.seen.as_ref()?;
-            Some(Day {
-                first: seen.first_unix_nanos,
-                last: seen.last_unix_nanos,
-                count: tally.weighted(),
-            })
-        };
-        self.0.values().filter_map(day).collect()
+        self.0.iter().filter_map(|(_, tally)| day_of(tally)).collect()
+    }
+}
+
+fn seen_of(tally: &Tally) -> Option<&Seen> {
+    tally.details.as_ref()?.seen.as_ref()
+}
+
+fn day_of(tally: &Tally) -> Option<Day> {
+    seen_of(tally).map(|seen| Day {
+        first: seen.first_unix_nanos,
+        last: seen.last_unix_nanos,
+        count: tally.weighted(),
+    })
+}
+
+/// One group's series, and what every judgement needs of them. A list judges thousands of groups, and shows a few.
+#[derive(Debug, Default)]
+struct GroupHistory<'a> {
+    series: Vec<Series<'a>>,
+    days: Vec<Day>,
+    first_release: Option<Text>,
+}
+
+impl GroupHistory<'_> {
+    fn add_up(&mut self) {
+        let days = Days::of(&self.series);
+        let first = days.0.first().and_then(|(_, tally)| seen_of(tally));
+        self.first_release = first.map(|seen| Text::clone(&seen.first_release));
+        self.days = days.list();
+    }
+
+    /// All days as one.
+    fn whole(&self) -> Option<Day> {
+        self.days.iter().copied().reduce(|earlier, later| Day {
+            first: earlier.first,
+            last: later.last,
+            count: earlier.count + later.count,
+        })
     }
 }
 
@@ -102,7 +128,7 @@ impl<'a> From<&Name<'a>> for ServiceName<'a> {
 
 #[derive(Debug)]
 pub struct History<'a> {
-    groups: HashMap<Name<'a>, Vec<Series<'a>>>,
+    groups: HashMap<Name<'a>, GroupHistory<'a>>,
     services: HashMap<ServiceName<'a>, ServiceHistory<'a>>,
     absent: ServiceHistory<'a>,
     complete_from_unix_nanos: Option<u64>,
@@ -125,7 +151,7 @@ impl<'a> History<'a> {
 
     /// `table` is the answer to [`History::plan`]. Without a time from which it is complete, no group is new or has regressed.
     pub fn new(table: &'a Table, complete_from_unix_nanos: Option<u64>) -> Self {
-        let mut groups = HashMap::<_, Vec<_>>::new();
+        let mut groups = HashMap::<_, GroupHistory<'_>>::with_capacity(table.keys().len());
         let mut activity = HashMap::<_, Days>::new();
         let mut unlisted = HashMap::<_, Days>::new();
         let mut releases = HashMap::<_, Days>::new();
@@ -142,7 +168,7 @@ impl<'a> History<'a> {
             if name.is_other {
                 unlisted.entry(service).or_default().add(series);
             }
-            groups.entry(name).or_default().push(series);
+            groups.entry(name).or_default().series.push(series);
         }
         let mut services = HashMap::<_, ServiceHistory<'_>>::new();
         for (service, days) in activity {
@@ -159,8 +185,9 @@ impl<'a> History<'a> {
                 .releases
                 .push(Release { name, days });
         }
-        for (name, series) in &groups {
-            if let Some(whole) = Days::of(series).whole() {
+        for (name, group) in &mut groups {
+            group.add_up();
+            if let Some(whole) = group.whole() {
                 let service = services.entry(name.into()).or_default();
                 service.add_group(name, whole, complete_from_unix_nanos.unwrap_or(0));
             }
@@ -179,16 +206,15 @@ impl<'a> History<'a> {
 
     /// The details of each day of a group.
     pub(crate) fn details(&self, name: &Name<'a>) -> Vec<Details> {
-        let days = self.days(name).0.into_values();
-        days.filter_map(|tally| Some(*tally.details?)).collect()
-    }
-
-    fn days(&self, name: &Name<'a>) -> Days {
-        Days::of(self.groups.get(name).map_or(&[], Vec::as_slice))
+        let days = Days::of(self.groups.get(name).map_or(&[], |group| &group.series));
+        days.0
+            .into_iter()
+            .filter_map(|(_, tally)| Some(*tally.details?))
+            .collect()
     }
 
     fn service(&self, name: &Name<'a>) -> &ServiceHistory<'a> {
-        self.services.get(&name.into()).unwrap_or(&self.absent)
+        self.services.get(&ServiceName::from(name)).unwrap_or(&self.absent)
     }
 
     /// Whether the group's error has groups with a host.
@@ -233,21 +259,21 @@ impl<'a> History<'a> {
 
     /// The release that has brought the error. `in_window` has some occurrences by step, which tell more releases than days do.
     pub(crate) fn introduced_by(&self, name: &Name<'a>, in_window: &[Series<'_>]) -> Option<String> {
-        let days = self.days(name);
-        let first_release = &days.0.values().next()?.details.as_ref()?.seen.as_ref()?.first_release;
+        let group = self.groups.get(name)?;
+        let first_release = group.first_release.as_deref().filter(|release| !release.is_empty())?;
         let releases = &self.service(name).releases;
         let named = |name: &str| releases.iter().find(|release| release.name == name);
-        let release = named(first_release).filter(|release| !release.name.is_empty())?;
+        let release = named(first_release)?;
         let is_of_earlier_release = |tally: &Tally| {
-            let seen = tally.details.as_ref().and_then(|details| details.seen.as_ref());
-            let other = seen.and_then(|seen| named(&seen.first_release));
+            let other = seen_of(tally).and_then(|seen| named(&seen.first_release));
             other.is_some_and(|other| other.start() < release.start())
         };
         let has_earlier = || {
-            let mut steps = in_window.iter().flat_map(|series| series.points());
-            days.0.values().any(is_of_earlier_release) || steps.any(|(_, tally)| is_of_earlier_release(&tally))
+            let steps = in_window.iter().flat_map(|series| series.points());
+            let mut cells = Days::of(&group.series).0.into_iter().chain(steps);
+            cells.any(|(_, tally)| is_of_earlier_release(&tally))
         };
-        let whole = [days.whole()?];
+        let whole = [group.whole()?];
         let known_since = self.evidence(name, &whole).known_since(whole[0].first)?;
         let is_brought = has_brought(release, releases, whole[0], known_since) && !has_earlier();
         (is_brought && !self.may_be_renamed(name, whole[0].first)).then(|| release.name.to_owned())
@@ -261,10 +287,13 @@ impl<'a> History<'a> {
         window: Range<u64>,
         is_introduced: bool,
     ) -> Option<Judgement> {
-        let mut occurrences = self.days(name).list();
-        let of_window = Days(BTreeMap::from([(0, in_window.clone())])).list();
+        let mut occurrences = self
+            .groups
+            .get(name)
+            .map(|group| group.days.clone())
+            .unwrap_or_default();
         let is_earlier = |day: &Day| occurrences.first().is_none_or(|first| day.first < first.first);
-        if let Some(day) = of_window.into_iter().find(is_earlier) {
+        if let Some(day) = day_of(in_window).filter(is_earlier) {
             let last = occurrences.first().map_or(day.last, |next| day.last.min(next.first));
             occurrences.insert(0, Day { last, ..day });
         }
@@ -272,50 +301,81 @@ impl<'a> History<'a> {
         let mut evidence = self.evidence(name, &occurrences);
         evidence.is_introduced = is_introduced;
         // The search for a former id may compare many texts, and only a group that would be new needs it.
-        evidence.may_be_renamed =
-            evidence.judge(window.clone()).status == Status::New && self.may_be_renamed(name, first);
-        Some(evidence.judge(window))
+        let judgement = evidence.judge(window.clone());
+        evidence.may_be_renamed = judgement.status == Status::New && self.may_be_renamed(name, first);
+        Some(if evidence.may_be_renamed {
+            evidence.judge(window)
+        } else {
+            judgement
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
     use std::sync::Arc;
 
-    use counts::{Key, Seen, Service, Subject};
+    use counts::{Key, Service, Subject};
 
     use super::*;
-    use crate::NANOS;
+    use crate::{NANOS, Selection, Window};
 
     const DAY: u64 = 86_400 * NANOS;
 
+    thread_local! {
+        /// How often the cells of a group's history were decoded and added up.
+        pub(super) static SUMMED_GROUPS: Cell<usize> = const { Cell::new(0) };
+    }
+
+    /// One error with this text on a day; without a text, one request.
+    fn cell(text: Option<&str>, day: u32) -> (Key, u32, Tally) {
+        let subject = text.map(|text| Subject {
+            text: text.into(),
+            ..Subject::default()
+        });
+        let key = Key {
+            service: Service::new("", "", "pay"),
+            subject: subject.map(Arc::new),
+            ..Key::default()
+        };
+        let seen = Seen {
+            first_unix_nanos: u64::from(day) * DAY,
+            last_unix_nanos: u64::from(day) * DAY,
+            first_release: "".into(),
+        };
+        let mut tally = Tally::of_many(1, 0, true, model::weight::ONE);
+        tally.details.get_or_insert_default().seen = Some(seen);
+        (key, day, tally)
+    }
+
     /// The status of the last of these errors, each with its day. The grouping has changed at the end of day 2.
     fn status(errors: &[(&str, u32)]) -> Status {
-        let cell = |text: Option<&str>, day: u32| {
-            let subject = text.map(|text| Subject {
-                text: text.into(),
-                ..Subject::default()
-            });
-            let key = Key {
-                service: Service::new("", "", "pay"),
-                subject: subject.map(Arc::new),
-                ..Key::default()
-            };
-            let seen = Seen {
-                first_unix_nanos: u64::from(day) * DAY,
-                last_unix_nanos: u64::from(day) * DAY,
-                first_release: "".into(),
-            };
-            let mut tally = Tally::of_many(1, 0, true, model::weight::ONE);
-            tally.details.get_or_insert_default().seen = Some(seen);
-            (key, day, tally)
-        };
         let activity = (1..=9).map(|day| cell(None, day));
         let table = Table::from_iter(activity.chain(errors.iter().map(|(text, day)| cell(Some(text), *day))));
         let (last, ..) = cell(errors.last().map(|(text, _)| *text), 9);
         let history = History::new(&table, Some(3 * DAY - 1));
         let judged = history.judge(&Name::of(&last).unwrap(), &Tally::default(), 9 * DAY..10 * DAY, false);
         judged.unwrap().status
+    }
+
+    #[test]
+    fn a_list_adds_up_each_history_once_and_writes_only_its_first_groups() {
+        let once = (0..1_000).map(|number| cell(Some(&format!("E{number:03}")), 5));
+        let table = Table::from_iter(once.chain([cell(Some("E700"), 6)]));
+        let window = Window {
+            table: &table,
+            unix_nanos: 0..10 * DAY,
+            steps: 10,
+            has_service: &|_| true,
+            service_condition: &|_| String::new(),
+        };
+        let before = SUMMED_GROUPS.get();
+        let history = History::new(&table, Some(0));
+        let listing = crate::list(&window, &history, &Selection::Any, &Status::ALL, None, 3);
+        let errors = Vec::from_iter(listing.groups.iter().map(|group| group.error.as_str()));
+        assert_eq!((listing.group_count, errors), (1_000, vec!["E700", "E000", "E001"]));
+        assert_eq!(SUMMED_GROUPS.get() - before, 1_000 + 3);
     }
 
     #[test]
