@@ -255,15 +255,13 @@ impl Overlap {
         if self.new.len() == table.len() {
             return Ok(Cow::Borrowed(table));
         }
-        let (mut kept, mut span) = (SpanTable::new(), Vec::new());
-        let mut owners = OwnerIds::default();
-        for row in self.new.iter().copied() {
+        let (mut kept, mut owners) = (SpanTable::new(), OwnerIds::default());
+        let rows = Vec::from_iter(self.new.iter().map(|row| *row as u32));
+        for (&row, span) in self.new.iter().zip(table.written_spans(&rows)) {
             let resource = table.resource()[row];
             let resource = owners.resource(resource, table.resources().get(resource), &mut kept)?;
             let scope = table.scope()[row];
             let scope = owners.scope(scope, table.scopes().get(scope), &mut kept)?;
-            span.clear();
-            table.write_span(row as u32, &mut span);
             kept.append(resource, scope, &span)?;
         }
         Ok(Cow::Owned(kept))
