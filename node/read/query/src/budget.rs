@@ -282,7 +282,7 @@ impl Budget {
     }
 
     /// A handle to this budget for filters on spans that the query has counted already, or will count.
-    pub(crate) fn without_counting_spans(&self) -> Budget {
+    pub fn without_counting_spans(&self) -> Budget {
         Budget {
             counts_spans: false,
             ..self.clone()

@@ -185,8 +185,20 @@ pub fn find_traces(
     floor: Option<answer::Place>,
     budget: &budget::Budget,
 ) -> Result<Finds> {
+    find_traces_among(plan, chunk, is_split, floor, None, budget)
+}
+
+/// [`find_traces`] for the traces whose ordinals are in `among`. `None` stands for all.
+pub fn find_traces_among(
+    plan: &SearchPlan,
+    chunk: &dyn source::Chunk,
+    is_split: &dyn Fn(&TraceId) -> bool,
+    floor: Option<answer::Place>,
+    among: Option<&rowset::RowSet>,
+    budget: &budget::Budget,
+) -> Result<Finds> {
     let ctx = engine::context::Context::new(chunk, budget).with(&plan.bindings);
-    engine::search::find(plan, &ctx, is_split, floor)
+    engine::search::find(plan, &ctx, is_split, floor, among)
 }
 
 /// The second half: reads the result columns for the matches of [`find_traces`], newest first. `chunk` must hold the same

@@ -138,7 +138,7 @@ pub fn search_chunk(
         whole,
         split,
         inspected,
-    } = find(search, &ctx, is_split, floor)?;
+    } = find(search, &ctx, is_split, floor, None)?;
     let _finds = budget.reserve(whole.iter().map(Find::held_bytes).sum())?;
     let traces = show_finds(search, &ctx, whole)?;
     Ok(ChunkFinds {
@@ -155,6 +155,7 @@ pub(crate) fn find(
     ctx: &Context<'_>,
     is_split: &dyn Fn(&TraceId) -> bool,
     floor: Option<Place>,
+    among: Option<&RowSet>,
 ) -> Result<Finds> {
     let (chunk, budget) = (ctx.chunk, ctx.budget);
     let mut finds = Finds::default();
@@ -168,7 +169,7 @@ pub(crate) fn find(
     let start_floor = floor.filter(|_| search.order == Order::Newest);
     // Without such a floor, trace ids and starts are read only once a filter has matched.
     let mut expected = Expected {
-        traces: start_floor.is_some(),
+        traces: start_floor.is_some() || among.is_some(),
         ..Expected::default()
     };
     search
@@ -181,7 +182,10 @@ pub(crate) fn find(
         spans: ctx.rows as u64,
         traces: chunk.trace_count()? as u64,
     };
-    let wanted = start_floor.map(|floor| traces_up_to(ctx, floor)).transpose()?;
+    let mut wanted = start_floor.map(|floor| traces_up_to(ctx, floor)).transpose()?;
+    if let Some(among) = among {
+        wanted.get_or_insert_with(|| among.clone()).intersect_with(among);
+    }
     if wanted.as_ref().is_some_and(RowSet::is_empty) {
         return Ok(finds);
     }

@@ -144,7 +144,7 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
     }
 
     /// The scan has not seen all pieces of these traces, so it bounds only their starts, and does not know all their blocks.
-    fn long_join_jobs(&self, mut waiting: Vec<Waiting>) -> Vec<Job> {
+    pub(crate) fn long_join_jobs(&self, mut waiting: Vec<Waiting>) -> Vec<Job> {
         for (_, (piece, _)) in &mut waiting {
             *piece = Piece::starting(piece.start_unix_nanos);
         }

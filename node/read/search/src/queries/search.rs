@@ -17,9 +17,11 @@
 mod cross_tenant;
 mod cutoff;
 pub mod deferred;
+mod long_pieces;
+mod long_ranking;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt as _;
 use model::{BlockId, TraceId};
@@ -27,6 +29,7 @@ use parking_lot::Mutex;
 use query::answer::{Order, Place, TopTraces, TraceMatch};
 use query::budget::Budget;
 use query::codec::decode;
+use query::rowset::RowSet;
 use query::source::Chunk;
 use query::{Find, SearchPlan, SplitCandidate};
 use shard::read::blocks::OpenBlock;
@@ -34,6 +37,8 @@ use shard::read::blocks::OpenBlock;
 pub use self::cross_tenant::{RankedPage, SearchPage};
 use self::cutoff::Cutoff;
 use self::deferred::{DeferredFinds, RowGroupFinds};
+use self::long_pieces::LongPieces;
+use self::long_ranking::StoredGroup;
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
 use crate::distributed::remote_plan::RemotePlan;
@@ -73,6 +78,8 @@ struct Search {
     knows_trace_starts: bool,
     /// Set if the search stops at its budget.
     cutoff: Option<Cutoff>,
+    /// Set if the search orders long traces by their starts.
+    long: OnceLock<LongPieces>,
 }
 
 struct Found {
@@ -131,6 +138,11 @@ async fn search_once(
                 judges_whole_traces,
             })
             .await;
+        let search = Arc::clone(&driver.operator);
+        if plan.order() == Order::Newest && search.knows_trace_starts && !driver.long.is_empty() {
+            let long = || LongPieces::new(snapshot, context, &driver.long, plan);
+            search.long.get_or_init(long);
+        }
         let planner = driver.plan(window, SplitTraceHandling::Join);
         planner.prune(sought).await;
         if plan.needs_running() && snapshot.only_in_blocks.is_none() {
@@ -143,7 +155,6 @@ async fn search_once(
             blocks.extend(inside.map(|one| one.id).filter(is_unknown));
             planner.only(&blocks);
         }
-        let search = Arc::clone(&driver.operator);
         while let Some(mut jobs) = driver.next().await? {
             jobs.retain(|job| !job.is_whole() || !search.found.lock().has_unreadable);
             if plan.order() == Order::Slowest && search.cutoff.is_none() {
@@ -151,7 +162,13 @@ async fn search_once(
             } else if search.knows_trace_starts && !jobs.iter().any(Job::is_whole) {
                 jobs.sort_by_cached_key(|job| std::cmp::Reverse(job.latest_trace_start()));
             }
-            driver.run(jobs).await?;
+            match search.long.get() {
+                Some(long) => long.run(&mut driver, jobs).await?,
+                None => driver.run(jobs).await?,
+            }
+        }
+        if let Some(long) = search.long.get() {
+            long.finish(&mut driver).await?;
         }
         let found = search.found.lock();
         if found.has_unreadable {
@@ -232,6 +249,7 @@ impl Search {
             reads_eagerly: false,
             knows_trace_starts: context.view.is_none(),
             cutoff: None,
+            long: OnceLock::new(),
         }
     }
 
@@ -347,7 +365,8 @@ impl Search {
     fn final_results(&self, progress: ScanProgress) -> SearchAnswer {
         let found = self.found.lock();
         let read_later = found.deferred.places().next().map(|place| place.start_unix_nanos());
-        let horizon = progress.horizon.max(read_later);
+        let postponed = self.long.get().and_then(LongPieces::latest_postponed);
+        let horizon = progress.horizon.max(read_later).max(postponed);
         let is_final = |trace: &&TraceMatch| {
             self.plan.order() == Order::Newest && horizon.is_none_or(|horizon| trace.start_unix_nanos > horizon)
         };
@@ -427,7 +446,18 @@ impl ScanOperator for Search {
         let is_split = |trace: &TraceId| site.is_split(trace);
         let (inspected, split) = match site.job {
             Job::RowGroup { block, group, .. } if !self.reads_eagerly && !chunk.is_subset() => {
-                let finds = query::find_traces(&self.plan, chunk, &is_split, self.floor(), budget)?;
+                let find = |among: Option<&RowSet>, budget: &Budget| {
+                    query::find_traces_among(&self.plan, chunk, &is_split, self.floor(), among, budget)
+                };
+                let finds = match self
+                    .long
+                    .get()
+                    .filter(|_| site.has_split)
+                    .zip(StoredGroup::of(site.job))
+                {
+                    Some((long, stored)) => long.scan(stored, self.floor(), budget, find)?,
+                    None => find(None, budget)?,
+                };
                 self.defer(block, *group, finds.whole, budget)?;
                 (finds.inspected, finds.split)
             }

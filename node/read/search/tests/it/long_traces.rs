@@ -18,12 +18,12 @@ use crate::fixture::{Fixture, NOW, SECOND, span};
 use crate::live_scans::Cluster;
 
 const HOUR: u64 = 3_600 * SECOND;
-const ORDERED: u64 = NOW - 9 * HOUR;
-const SHIPPED: u64 = NOW - 5 * HOUR;
-const STRUCTURE: &str = r#"{ name = "order" } >> { name = "ship" }"#;
+pub(crate) const ORDERED: u64 = NOW - 9 * HOUR;
+pub(crate) const SHIPPED: u64 = NOW - 5 * HOUR;
+pub(crate) const STRUCTURE: &str = r#"{ name = "order" } >> { name = "ship" }"#;
 
 /// Span 0 is the root.
-fn step(trace: u32, number: u8, name: &str, start: u64) -> Span {
+pub(crate) fn step(trace: u32, number: u8, name: &str, start: u64) -> Span {
     Span {
         trace_id: (u128::from(trace) + 1).to_be_bytes().to_vec(),
         name: name.to_owned(),
@@ -33,14 +33,14 @@ fn step(trace: u32, number: u8, name: &str, start: u64) -> Span {
     }
 }
 
-fn around(time: u64) -> TimeRange {
+pub(crate) fn around(time: u64) -> TimeRange {
     TimeRange {
         start_unix_nanos: time - 60 * SECOND,
         end_unix_nanos: time + 60 * SECOND,
     }
 }
 
-fn advance(fixture: &Fixture, nanos: u64) {
+pub(crate) fn advance(fixture: &Fixture, nanos: u64) {
     fixture.catalog.set_now(RingTime {
         unix_nanos: fixture.catalog.now().unix_nanos + nanos,
         is_trusted: true,
@@ -64,7 +64,7 @@ async fn listed(fixture: &Fixture) -> usize {
     LongTraces::of(&lists, |_| true).ids().count()
 }
 
-fn is_joined(fixture: &Fixture) -> bool {
+pub(crate) fn is_joined(fixture: &Fixture) -> bool {
     oldest_unjoined(
         &fixture.catalog.view(),
         &fixture.tenant,

@@ -28,6 +28,7 @@ mod late_spans;
 mod leadership;
 mod live_scans;
 mod local_files;
+mod long_rankings;
 mod long_searches;
 mod long_traces;
 mod model_usage;

@@ -97,6 +97,11 @@ impl LongTraces {
         self.traces.contains_key(trace)
     }
 
+    /// The times at which a trace had parts when it was listed. Some may have been deleted since.
+    pub fn times_of(&self, trace: &TraceId) -> Option<&TimeCoverage> {
+        self.traces.get(trace)
+    }
+
     pub fn ids(&self) -> impl Iterator<Item = &TraceId> {
         self.traces.keys()
     }
