@@ -113,6 +113,24 @@ paths:
           content: {application/vnd.apache.parquet: {}, application/json: {schema: {$ref: "#/components/schemas/Arrivals"}}}
         "204": {description: There are no spans.}
         default: *error
+  /api/export/traces:
+    post:
+      tags: [Traces]
+      operationId: exportTraces
+      summary: Many whole traces by their ids, as OTLP
+      parameters: [*tenant, *consistency]
+      requestBody:
+        description: "`traceIds`, a list of at most 25,000 ids. The answer leaves out a trace that is unknown, has reached a size limit, or did not fit into the query's memory. Ask for such a trace again, or look it up alone."
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [traceIds], properties: {traceIds: {type: array, items: *text}}}
+      responses:
+        "200":
+          description: "One `TracesData` message for each trace, in any order, after its length as four big-endian bytes. If data proves unreadable, the connection is broken."
+          content: {application/octet-stream: {}}
+        "204": {description: The answer has none of the traces.}
+        default: *error
   /api/v2/traces/diff:
     post:
       tags: [Traces]

@@ -91,6 +91,19 @@ pub struct ExportQuery {
     pub window: TimeRange,
 }
 
+/// A lookup of many traces by their ids, for an export.
+#[derive(Debug, Clone)]
+pub struct TracesQuery {
+    pub tenant: TenantId,
+    pub view: OptionalView,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    /// Ascending and distinct.
+    pub trace_ids: Vec<TraceId>,
+    /// See [`TraceQuery::bytes_max`].
+    pub bytes_max: u64,
+}
+
 /// One trace, as far as it could be read.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct TraceAnswer {
@@ -476,6 +489,15 @@ pub trait Querier: Send + Sync + 'static {
         &self,
         _query: ExportQuery,
         _sink: tokio::sync::mpsc::Sender<Bytes>,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async { Ok(()) })
+    }
+    /// Sends to `sink`, in any order, what [`Querier::trace_by_id`] answers for each trace. It may leave out any trace, and this
+    /// default leaves out all.
+    fn export_traces(
+        &self,
+        _query: TracesQuery,
+        _sink: tokio::sync::mpsc::Sender<(TraceId, TraceAnswer)>,
     ) -> BoxFuture<'_, Result<(), ApiError>> {
         Box::pin(async { Ok(()) })
     }

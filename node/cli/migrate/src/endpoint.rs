@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use admin_protocol::receipt::{self, Receipt};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
-const RESPONSE_BYTES_MAX: usize = 1 << 30;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(6 * 3_600);
 const MESSAGE_CHARS_MAX: usize = 2_000;
 
@@ -140,16 +140,30 @@ impl Endpoint {
         const PATH: &str = "/api/export";
         let mut url = self.url_of(PATH);
         url.query_pairs_mut().extend_pairs(query);
+        self.download(PATH, || self.client.get(url.clone())).await
+    }
+
+    /// Some of these traces, each after its length, in a body that is still to be read; `None` if the node returns none.
+    pub(crate) async fn export_traces(&self, ids: &[TraceId]) -> Result<Option<Response>> {
+        const PATH: &str = "/api/export/traces";
+        let ids = Vec::from_iter(ids.iter().map(TraceId::to_string));
+        let body = Bytes::from(serde_json::json!({"traceIds": ids}).to_string());
+        let post = || {
+            let request = self.client.post(self.url_of(PATH));
+            request.header(CONTENT_TYPE, "application/json").body(body.clone())
+        };
+        self.download(PATH, post).await
+    }
+
+    async fn download(&self, path: &str, request: impl Fn() -> RequestBuilder) -> Result<Option<Response>> {
         let attempt = || async {
-            let response = self
-                .begin(self.client.get(url.clone()).timeout(DOWNLOAD_TIME_MAX))
-                .await?;
+            let response = self.begin(request().timeout(DOWNLOAD_TIME_MAX)).await?;
             match response.status() {
                 StatusCode::OK => Ok(Some(response)),
                 _ => Self::finish(response).await.map(|_| None),
             }
         };
-        self.retry(PATH, attempt).await
+        self.retry(path, attempt).await
     }
 
     fn url_of(&self, path: &str) -> Url {

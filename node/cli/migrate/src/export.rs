@@ -4,6 +4,7 @@
 //! Invariant: a file appears under its name when it is complete. [`Progress`] is saved after it, so a repeated run redoes at most
 //! one hour.
 
+mod bulk;
 mod download;
 mod otlp_file;
 mod refresh;

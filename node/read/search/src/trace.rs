@@ -3,13 +3,14 @@
 //! Blocks are read concurrently, so a lookup in many blocks takes no longer than the slowest read.
 
 pub mod archived_trace;
+pub mod bulk;
 pub mod classified_trace;
 mod lookup;
 pub mod viewed_trace;
 
 use std::sync::Arc;
 
-use block::SpanRows;
+use block::{SpanRows, SpanWriter};
 use futures::StreamExt as _;
 use model::table::{OwnerIds, Prefix, read_owner};
 use model::{SpanTable, TraceId};
@@ -48,6 +49,15 @@ impl WholeTrace {
     /// The OTLP bytes that the trace may have under `trace_bytes_max`, given the messages that it repeats.
     pub fn otlp_bytes_max(&self, trace_bytes_max: u64) -> u64 {
         model::llm_messages::lookup_bytes_max(trace_bytes_max, self.spans.repeated_bytes(0))
+    }
+
+    /// Makes one row of the parts and copies of each span.
+    fn fold(&mut self) {
+        match block::parts::fold_table(&self.spans) {
+            Ok(None) => {}
+            Ok(Some(folded)) => self.spans = folded,
+            Err(error) => self.missing.push(chain(&error)),
+        }
     }
 
     /// The spans, for another node. Each resource and scope is written where it differs from the previous span's.
@@ -202,11 +212,7 @@ pub async fn whole_trace(
     if let Some(refusal) = refusal.lock().take() {
         return Err(refusal);
     }
-    match block::parts::fold_table(&whole.spans) {
-        Ok(None) => {}
-        Ok(Some(folded)) => whole.spans = folded,
-        Err(error) => whole.missing.push(chain(&error)),
-    }
+    whole.fold();
     Ok(whole)
 }
 
@@ -251,23 +257,32 @@ pub(crate) fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut Whole
 
 /// Copies the rows of the ascending `traces`.
 pub(crate) fn copy_rows(pieces: &[SpanRows], traces: &[TraceId], whole: &mut WholeTrace, bytes_max: u64) -> Result<()> {
-    let mut span = Vec::new();
     for piece in pieces {
-        let view = piece.view();
-        let mut owners = OwnerIds::default();
-        for row in (0..view.len()).filter(|row| traces.binary_search(&piece.trace_id(*row as u32)).is_ok()) {
-            if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
-                whole.is_cut = true;
-                return Ok(());
-            }
-            let resource = view.resource[row];
-            let resource = owners.resource(resource, view.resources.get(resource as usize), &mut whole.spans)?;
-            let scope = view.scope[row];
-            let scope = owners.scope(scope, view.scopes.get(scope as usize), &mut whole.spans)?;
-            span.clear();
-            view.write_span(u32::try_from(row).unwrap_or(u32::MAX), &mut span);
-            whole.spans.append_distinct(resource, scope, &span)?;
+        let rows = (0..piece.len() as u32).filter(|row| traces.binary_search(&piece.trace_id(*row)).is_ok());
+        copy_spans(&piece.writer(), rows, whole, bytes_max)?;
+    }
+    Ok(())
+}
+
+fn copy_spans(
+    writer: &SpanWriter<'_>,
+    rows: impl Iterator<Item = u32>,
+    whole: &mut WholeTrace,
+    bytes_max: u64,
+) -> Result<()> {
+    let (view, mut owners, mut span) = (writer.view(), OwnerIds::default(), Vec::new());
+    for row in rows {
+        if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
+            whole.is_cut = true;
+            break;
         }
+        let resource = view.resource[row as usize];
+        let resource = owners.resource(resource, view.resources.get(resource as usize), &mut whole.spans)?;
+        let scope = view.scope[row as usize];
+        let scope = owners.scope(scope, view.scopes.get(scope as usize), &mut whole.spans)?;
+        span.clear();
+        writer.write_span(row, &mut span);
+        whole.spans.append_distinct(resource, scope, &span)?;
     }
     Ok(())
 }

@@ -156,6 +156,12 @@ fn questions() -> Vec<Question> {
         ask("/api/changes", "?since=1h", Form::Says("inconclusive")),
         ask("/api/export", &export, Form::Error),
         posted(
+            "/api/export/traces",
+            "",
+            json!({"traceIds": [SPLIT, STORED]}),
+            Form::Error,
+        ),
+        posted(
             "/api/v2/traces/diff",
             "",
             json!({"base": {"traceId": SPLIT}, "compare": {"traceId": STORED}}),

@@ -202,6 +202,7 @@ impl Question {
             v2(&[("q", &self.filter)]),
             Request::post("/api/v2/traces/diff", diff("trace-patch-v0")),
             Request::post("/api/v2/traces/diff", diff("trace-summary-v0-composed")),
+            Request::post("/api/export/traces", json!({"traceIds": ["1", "2"]})),
         ]
     }
 

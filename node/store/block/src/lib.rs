@@ -69,6 +69,8 @@ pub use range::{GAP_BYTES_MAX, JoiningReader, MemoryReader, RangeReader, StoreRe
 pub use reader::sizes::{OperationSize, RowGroupSizes, SpanPart};
 pub use reader::{Block, Columns, RowGroup, SectionLocation};
 pub use rewrite::{rewrite, rewrite_forgetting, rewrite_recounting};
-pub use rows::{Attribute, AttributeView, CountsView, Owners, RowsView, SpanRows, Sparse, SparseView, Text, TextView};
+pub use rows::{
+    Attribute, AttributeView, CountsView, Owners, RowsView, SpanRows, SpanWriter, Sparse, SparseView, Text, TextView,
+};
 pub use schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
 pub use writer::{BlockSummary, BlockWriter, SectionSummary};

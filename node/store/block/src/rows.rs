@@ -15,7 +15,7 @@ use model::table::{LlmMessages, OwnerIds};
 use model::{SpanTable, TraceId, ValueRef, ValueType};
 
 pub(crate) use self::builder::Builder;
-use self::by_row::AttributesByRow;
+pub use self::by_row::SpanWriter;
 use crate::schema::AttributeKey;
 
 /// Concatenated byte strings; `offsets` has one entry more than there are strings.
@@ -431,17 +431,20 @@ impl SpanRows {
     }
 
     pub(crate) fn append_rows_to(&self, rows: impl Iterator<Item = u32>, table: &mut SpanTable) -> crate::Result<()> {
-        let view = self.view();
-        let mut owners = OwnerIds::default();
-        let (mut span, by_row) = (Vec::new(), AttributesByRow::of(&view));
+        let (writer, mut owners, mut span) = (self.writer(), OwnerIds::default(), Vec::new());
         for row in rows {
             let resource = owners.resource(self.resource[row as usize], self.resource(row), table)?;
             let scope = owners.scope(self.scope[row as usize], self.scope(row), table)?;
             span.clear();
-            view.write_span_with(row, by_row.get(&view, row), &mut span);
+            writer.write_span(row, &mut span);
             table.append(resource, scope, &span)?;
         }
         Ok(())
+    }
+
+    /// Prepares to write many rows as OTLP.
+    pub fn writer(&self) -> SpanWriter<'_> {
+        SpanWriter::new(self.view())
     }
 
     pub fn view(&self) -> RowsView<'_> {

@@ -1,7 +1,8 @@
 //! Writes the complete traces that match in one hour into an OTLP file.
 //!
 //! A window is halved if the node refuses its search as too large, or if more than a page of traces start in it; otherwise its
-//! pages are followed. Every match is then fetched by id.
+//! pages are followed. The hour's matches are then fetched by their ids: in bulk ([`super::bulk`]), and one by one if the node has left
+//! them out. Only the lookup of one trace tells why it is incomplete.
 //!
 //! Invariants:
 //! - A trace is written once, into the first hour in which it matches. Only the ids of traces that extend into the next
@@ -23,6 +24,7 @@ use tokio::io::AsyncWriteExt as _;
 use twox_hash::XxHash3_64;
 
 use super::Export;
+use super::bulk::BulkDownload;
 use super::download::Contents;
 use super::refresh::Exported;
 use crate::endpoint::{Trace, exceeds_limit};
@@ -31,6 +33,8 @@ use crate::window::{Window, timestamp};
 
 /// Below the default of `queries_concurrent_max`, so that the tenant's other queries still run.
 const TRACES_IN_FLIGHT: usize = 8;
+/// The most that a node takes in one request. Neighbouring ids lie in the same pages of a block, so a request has a range of them.
+const TRACES_PER_REQUEST: usize = 25_000;
 
 /// Tells from a trace's id and start whether the file of another hour holds it.
 pub(super) type IsElsewhere<'a> = &'a (dyn Fn(&str, Option<u64>) -> bool + Sync);
@@ -100,7 +104,7 @@ impl Export {
     ) -> Result<()> {
         // Pages are in one order whatever the window, so both halves continue from the cursor of the whole.
         let mut searches = vec![(hour, None::<String>)];
-        let mut matched = HashSet::new();
+        let (mut matched, mut wanted) = (HashSet::new(), Vec::new());
         while let Some((window, cursor)) = searches.pop() {
             let page = self.search(window, cursor.as_deref()).await;
             let is_too_large = match &page {
@@ -114,30 +118,52 @@ impl Export {
                 searches.extend([(newer, cursor.clone()), (older, cursor)]);
                 continue;
             }
-            let (mut matches, next) = page?;
-            matches.retain(|found| {
-                matched.insert(TraceId::parse_hex(&found.id))
+            let (matches, next) = page?;
+            for found in matches {
+                let id = TraceId::parse_hex(&found.id).context("invalid trace id in a search response")?;
+                if matched.insert(id)
                     && !written.continuing.contains_key(&found.id)
                     && !is_elsewhere(&found.id, found.start.parse().ok())
-            });
-            self.write_traces(matches, writer, written).await?;
-            match next {
-                Some(_) => searches.push((window, next)),
-                None => written.continuing.retain(|_, end| *end >= window.end),
+                {
+                    wanted.push((id, found.id));
+                }
             }
+            searches.extend(next.map(|next| (window, Some(next))));
         }
         written.file.contents.spans = matched.len();
+        written.continuing.retain(|_, end| *end >= hour.end);
+        wanted.sort_unstable();
+        for traces in wanted.chunks(TRACES_PER_REQUEST) {
+            let left_out = self.write_in_bulk(traces, writer, written).await?;
+            self.write_singly(left_out, writer, written).await?;
+        }
         Ok(())
     }
 
-    async fn write_traces(&self, matches: Vec<Match>, writer: &mut BufWriter, written: &mut WrittenHour) -> Result<()> {
-        let fetch = |Match { id, .. }| async move {
+    /// `traces` ascend, and each has its id as the search has spelled it. Returns those that the node has not sent.
+    async fn write_in_bulk(
+        &self,
+        traces: &[(TraceId, String)],
+        writer: &mut BufWriter,
+        written: &mut WrittenHour,
+    ) -> Result<Vec<String>> {
+        let mut download = BulkDownload::new(&self.api, BTreeMap::from_iter(traces.iter().cloned()));
+        while let Some((id, message)) = download.next().await {
+            let trace = Trace {
+                message,
+                incomplete: None,
+            };
+            self.write_trace(id, trace, writer, written).await?;
+        }
+        Ok(download.into_left_out())
+    }
+
+    async fn write_singly(&self, ids: Vec<String>, writer: &mut BufWriter, written: &mut WrittenHour) -> Result<()> {
+        let fetch = |id: String| async move {
             let trace = self.fetch(&id).await;
             (id, trace)
         };
-        let mut traces = stream::iter(matches.into_iter().rev())
-            .map(fetch)
-            .buffered(TRACES_IN_FLIGHT);
+        let mut traces = stream::iter(ids).map(fetch).buffered(TRACES_IN_FLIGHT);
         let mut refused = Vec::new();
         while let Some((id, trace)) = traces.next().await {
             match trace {
@@ -191,7 +217,9 @@ impl Export {
             file.contents.digest = file.contents.digest.wrapping_add(XxHash3_64::oneshot(span));
         }
         file.traces += 1;
-        written.continuing.insert(id, last_end);
+        if last_end >= file.end {
+            written.continuing.insert(id, last_end);
+        }
         Ok(writer.put(self.format.encode(&trace.message)?.into()).await?)
     }
 

@@ -1,14 +1,18 @@
-//! Runs an export ([`search::queries::export`]) over one snapshot, on this node and the scanners.
+//! Runs an export over one snapshot: of spans, on this node and the scanners ([`search::queries::export`]), or of whole traces
+//! ([`search::trace::bulk`]).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_protocol::arrivals::Arrivals;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::ExportQuery;
+use backend::querier::{ExportQuery, TraceAnswer, TraceQuery, TraceSources, TracesQuery};
 use bytes::Bytes;
+use model::TraceId;
 use query::budget::Limits;
 use query::reason::Reason;
 use query::source::TimeRange;
+use search::trace::bulk::BulkLookup;
 use tokio::sync::mpsc::Sender;
 
 use super::reader::{Helpers, Reader};
@@ -87,6 +91,40 @@ impl Reader {
                 Kind::Unavailable,
                 format!("the export is incomplete: {}", missing.join("; ")),
             )),
+        }
+    }
+
+    pub(super) async fn run_trace_export(
+        &self,
+        query: TracesQuery,
+        sink: Sender<(TraceId, TraceAnswer)>,
+    ) -> Result<(), ApiError> {
+        let incomplete = |reason: &str| ApiError::new(Kind::Unavailable, format!("the export is incomplete: {reason}"));
+        let tenants: Arc<[_]> = Arc::new([query.tenant.clone()]);
+        // The view is applied to each whole trace, as in a lookup of one.
+        let (context, _cancel) = self.context(&tenants, None, query.limits);
+        let snapshot = self
+            .mirrored_snapshot(&query.tenant, query.consistency, &context)
+            .await?;
+        let mut lookup = BulkLookup::new(&snapshot, &context, query.trace_ids, query.bytes_max).await?;
+        while let Some((trace_id, whole)) = lookup.next().await? {
+            let one = TraceQuery {
+                tenants: Arc::clone(&tenants),
+                view: query.view.clone(),
+                consistency: query.consistency,
+                trace_id,
+                window: None,
+                sources: TraceSources::All,
+                bytes_max: query.bytes_max,
+                pick: None,
+            };
+            let answer = Box::pin(self.read_trace(one, Some(whole))).await?;
+            let sending = sink.send_timeout((trace_id, answer), STALL_MAX).await;
+            sending.map_err(|_| incomplete("the client has stopped reading"))?;
+        }
+        match &lookup.stats.missing[..] {
+            [] => Ok(()),
+            missing => Err(incomplete(&Reason::texts(missing).join("; "))),
         }
     }
 }

@@ -49,8 +49,8 @@ use backend::progress::OnProgress;
 use backend::querier::{
     ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, CountsAnswer, CountsQuery, ExportQuery, HeldMemory,
     IncidentsQuery, MetricsAnswer, MetricsQuery, OpenIncident, OptionalView, Querier, ScanStats, SearchAnswer,
-    SearchQuery, SurveyAnswer, SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer,
-    ValuesQuery,
+    SearchQuery, SurveyAnswer, SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, TracesQuery, UsageQuery,
+    ValuesAnswer, ValuesQuery,
 };
 use backend::saved;
 use context::NodeContext;
@@ -474,6 +474,14 @@ impl Querier for Reader {
 
     fn export(&self, query: ExportQuery, sink: Sender<Bytes>) -> BoxFuture<'_, Result<(), ApiError>> {
         Box::pin(self.run_export(query, sink))
+    }
+
+    fn export_traces(
+        &self,
+        query: TracesQuery,
+        sink: Sender<(TraceId, TraceAnswer)>,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(self.run_trace_export(query, sink))
     }
 
     fn arrivals(&self, query: ExportQuery, since: u64) -> BoxFuture<'_, Result<Arrivals, ApiError>> {

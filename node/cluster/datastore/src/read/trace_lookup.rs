@@ -112,7 +112,7 @@ impl Reader {
 
     /// Looks the trace up in the blocks and in the live spans that this node reads, for a client or for another node.
     pub(crate) fn find_trace_locally(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
-        Box::pin(self.read_trace(query))
+        Box::pin(self.read_trace(query, None))
     }
 
     pub(super) fn trace_context(&self, query: &TraceQuery) -> (QueryContext, CancelOnDrop) {
@@ -142,7 +142,7 @@ impl Reader {
         let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
         let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), context).await?;
         let budget = &context.budget;
-        let mut whole = whole_trace(
+        let whole = whole_trace(
             &snapshot,
             &self.blocks,
             query.trace_id,
@@ -151,6 +151,11 @@ impl Reader {
             budget,
         )
         .await?;
+        Ok(self.if_retained(tenant, whole))
+    }
+
+    /// The trace, without spans if it has expired, and whether it has.
+    fn if_retained(&self, tenant: &TenantId, mut whole: WholeTrace) -> (WholeTrace, bool) {
         let latest = whole.spans.start_unix_nanos().iter().max();
         let end = latest.map(|start| whole.spans.max_end_unix_nanos().max(*start));
         let has_expired = end.is_some_and(|end| end < self.retained_from(tenant));
@@ -158,17 +163,25 @@ impl Reader {
             whole.spans = model::SpanTable::default();
             whole.is_cut = false;
         }
-        Ok((whole, has_expired))
+        (whole, has_expired)
     }
 
-    async fn read_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
+    /// `stored` has the first tenant's spans, if the caller has looked them up already.
+    pub(super) async fn read_trace(
+        &self,
+        query: TraceQuery,
+        mut stored: Option<WholeTrace>,
+    ) -> Result<TraceAnswer, ApiError> {
         let mut answer = TraceAnswer::default();
         let (context, _cancel) = self.trace_context(&query);
         let budget = context.budget.clone();
         let held = Reservation::new(&budget);
         let (mut found, mut otlp_bytes_max) = (Vec::new(), query.bytes_max);
         for tenant in query.tenants.iter() {
-            let (whole, has_expired) = self.stored_trace(tenant, &query, &context).await?;
+            let (whole, has_expired) = match stored.take() {
+                Some(whole) => self.if_retained(tenant, whole),
+                None => self.stored_trace(tenant, &query, &context).await?,
+            };
             otlp_bytes_max = otlp_bytes_max.max(whole.otlp_bytes_max(query.bytes_max));
             answer.stats.note_unavailable(whole.missing);
             answer.stats.add(ScanStats {

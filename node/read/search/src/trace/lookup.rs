@@ -28,7 +28,7 @@ use crate::error::{chain, unreadable};
 use crate::snapshot::Snapshot;
 
 /// Maximum concurrent block reads. Row groups found through indexes have a separate limit of the same size.
-const CONCURRENT_READS: usize = 16;
+pub(super) const CONCURRENT_READS: usize = 16;
 
 /// The spans read from one block, and the read cost.
 #[derive(Debug, Default)]
@@ -267,7 +267,7 @@ fn found_in(record: &BlockRecord, read: Result<BlockSpans>) -> Found {
     read.map_err(|error| unreadable(record, &error))
 }
 
-fn warn_unreadable_index(error: &shard::Error) {
+pub(super) fn warn_unreadable_index(error: &shard::Error) {
     tracing::warn!(
         error = error as &dyn std::error::Error,
         "a trace index cannot be read; the lookup reads its blocks one by one"

@@ -8,6 +8,7 @@ extern crate vivace_search as search;
 
 mod against_naive;
 mod block_aggregates;
+mod bulk_lookups;
 mod charges;
 mod clustered;
 mod cold_search;

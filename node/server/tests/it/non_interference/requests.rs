@@ -277,6 +277,7 @@ impl Round {
                 &[filter[0], ("keep_hierarchy", "true"), ("span_pruning", "true")],
             ),
             Ask::post("/api/v2/traces/diff", json!({"base": sides[0], "compare": sides[1]})),
+            Ask::post("/api/export/traces", json!({"traceIds": [sides[0]["traceId"]]})),
             within("/api/search", &[("q", &self.search), ("limit", "300")]),
             within("/api/search", &[("q", &self.search), ("limit", "2")]),
             within("/api/search/tags", &[]),

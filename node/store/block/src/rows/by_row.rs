@@ -5,7 +5,33 @@ use model::ValueRef;
 
 use super::{RowsView, value_at};
 
-pub(super) struct AttributesByRow {
+/// Writes many rows as OTLP `Span` messages, with the bytes of [`RowsView::write_span`].
+#[derive(Debug)]
+pub struct SpanWriter<'a> {
+    view: RowsView<'a>,
+    attributes: AttributesByRow,
+}
+
+impl<'a> SpanWriter<'a> {
+    pub(super) fn new(view: RowsView<'a>) -> Self {
+        Self {
+            attributes: AttributesByRow::of(&view),
+            view,
+        }
+    }
+
+    pub fn view(&self) -> &RowsView<'a> {
+        &self.view
+    }
+
+    pub fn write_span(&self, row: u32, out: &mut Vec<u8>) {
+        let attributes = self.attributes.get(&self.view, row);
+        self.view.write_span_with(row, attributes, out);
+    }
+}
+
+#[derive(Debug)]
+struct AttributesByRow {
     /// The end of each row's entries.
     ends: Vec<u32>,
     /// (column, position in the column). The entries of one row are in column order.
@@ -13,7 +39,7 @@ pub(super) struct AttributesByRow {
 }
 
 impl AttributesByRow {
-    pub(super) fn of(view: &RowsView<'_>) -> Self {
+    fn of(view: &RowsView<'_>) -> Self {
         let mut ends = vec![0; view.len()];
         for row in view.attributes.iter().flat_map(|attribute| attribute.rows()) {
             if let Some(count) = ends.get_mut(*row as usize) {
@@ -38,7 +64,7 @@ impl AttributesByRow {
     }
 
     /// The keys and values of a row. `view` must be the one passed to [`AttributesByRow::of`].
-    pub(super) fn get<'a>(&self, view: &RowsView<'a>, row: u32) -> impl Iterator<Item = (&'a [u8], ValueRef<'a>)> {
+    fn get<'a>(&self, view: &RowsView<'a>, row: u32) -> impl Iterator<Item = (&'a [u8], ValueRef<'a>)> {
         let start = row.checked_sub(1).map_or(0, |before| self.ends[before as usize]);
         let entries = &self.entries[start as usize..self.ends[row as usize] as usize];
         entries.iter().filter_map(|(column, position)| {

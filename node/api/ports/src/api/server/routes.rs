@@ -144,6 +144,11 @@ static ROUTES: &[Route] = &[
         Box::pin(api.export(request.headers, request.query).map_ok(Reply::Response))
     })
     .for_views(),
+    Route::post("/api/export/traces", READ, |api, request, body| {
+        let exporting = async move { api.export_traces(request.headers, &read_json(body).await?).await };
+        Box::pin(exporting.map_ok(Reply::Response))
+    })
+    .for_views(),
     Route::post("/api/v2/traces/diff", READ, |api, request, body| {
         later(async move { api.trace_diff(request.headers, &read_json(body).await?).await })
     })
