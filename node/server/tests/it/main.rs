@@ -49,6 +49,7 @@ mod neighbours;
 mod non_interference;
 mod openapi_answers;
 mod otlp_browsers;
+mod otlp_export;
 mod otlp_grpc;
 mod otlp_http;
 mod otlp_json;
