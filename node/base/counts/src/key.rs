@@ -1,5 +1,6 @@
 //! The labels of a series of counts.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use classifier::Peer;
@@ -13,8 +14,24 @@ use crate::definitions::{SERVICE_KEYS, is_incoming};
 pub type Text = Arc<str>;
 
 /// A service in a namespace and an environment: the values of [`SERVICE_KEYS`]. Its methods give an empty text for an absent value.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Service(pub Arc<[Option<Text>; SERVICE_KEYS.len()]>);
+
+impl Ord for Service {
+    /// Neighbouring keys of a table share their service, so its address saves most comparisons of its texts.
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) {
+            return Ordering::Equal;
+        }
+        self.0.cmp(&other.0)
+    }
+}
+
+impl PartialOrd for Service {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Service {
     /// A service as answers name it, whichever attributes its values came from.

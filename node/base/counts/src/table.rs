@@ -194,15 +194,25 @@ impl Table {
 
     /// The series of the chosen keys. Quicker than [`Table::series`] if they are few.
     pub fn series_where(&self, is_chosen: impl Fn(&Key) -> bool) -> impl Iterator<Item = Series<'_>> {
+        let chosen = (0..self.keys.len()).filter(move |number| is_chosen(&self.keys[*number]));
+        chosen.map(|number| self.series_at(number))
+    }
+
+    /// The series of one service, found without a look at the keys of the others.
+    pub fn series_of(&self, service: &Service) -> impl Iterator<Item = Series<'_>> + use<'_> {
+        let first = self.keys.partition_point(|key| key.service < *service);
+        let end = self.keys.partition_point(|key| key.service <= *service);
+        (first..end).map(|number| self.series_at(number))
+    }
+
+    fn series_at(&self, number: usize) -> Series<'_> {
         let Cells { list, packed } = &self.cells;
-        (0..)
-            .zip(&self.keys)
-            .filter(move |(_, key)| is_chosen(key))
-            .map(|(number, key)| {
-                let cells = &list
-                    [list.partition_point(|cell| cell.key < number)..list.partition_point(|cell| cell.key <= number)];
-                Series { key, cells, packed }
-            })
+        let cells_before = |number: usize| list.partition_point(|cell| (cell.key as usize) < number);
+        Series {
+            key: &self.keys[number],
+            cells: &list[cells_before(number)..cells_before(number + 1)],
+            packed,
+        }
     }
 
     pub fn cell_count(&self) -> usize {
@@ -450,6 +460,16 @@ mod tests {
             table,
             Table::from_iter([cell("a", "x", 0, 9), cell("a", "", 0, 3), cell("", "", 0, 1)])
         );
+    }
+
+    #[test]
+    fn the_series_of_a_service_are_all_its_own() {
+        let cells = [("a", "x"), ("b", "x"), ("b", "y"), ("d", "x")];
+        let table = Table::from_iter(cells.map(|(service, name)| cell(service, name, 0, 1)));
+        for (service, names) in [("", ""), ("a", "x"), ("b", "xy"), ("c", ""), ("d", "x"), ("e", "")] {
+            let found = table.series_of(&Service::new("", "", service));
+            assert_eq!(String::from_iter(found.map(|series| &*series.key.name)), names);
+        }
     }
 
     #[test]

@@ -202,8 +202,10 @@ impl Question {
         let checking = store.compute(move || question.excesses(&earlier, &counted, &before_incidents, errors));
         let mut excesses = checking.await?;
         if let Some(search) = self.search.as_ref().filter(|_| detailed.is_none()) {
-            let asked = Vec::from_iter(history.services.iter().filter(|service| matches::<S>(search, service)));
-            excesses.retain(|excess| asked.iter().any(|service| excess.baseline.scope.is_of(service)));
+            excesses.retain(|excess| {
+                let mut own = history.services.iter().filter(|one| excess.baseline.scope.is_of(one));
+                own.any(|service| matches::<S>(search, service))
+            });
         }
         if excesses.is_empty() {
             return Ok(());

@@ -171,7 +171,7 @@ impl Anomaly {
         } else {
             &history.operations
         };
-        Some(history.line(table, |key| self.scope.has(key), limit))
+        Some(history.scope_line(table, &self.scope, limit))
     }
 
     /// The episodes in minutes that begin with its onset.
@@ -247,7 +247,7 @@ impl Anomaly {
         let end = self.finished_minutes(history, &line);
         let present = end.saturating_sub(PRESENT).max(onset + usize::from(onset + 2 < end))..end;
         let seconds = history.seconds(present.clone());
-        let counted = history.line(&history.operations, |key| self.scope.has(key), None);
+        let counted = history.scope_line(&history.operations, &self.scope, None);
         let Cell { requests, spans, .. } = Cell::sum(&counted[present.clone()]);
         if self.harm == Harm::Absence {
             let has_returned = |from: usize| {
@@ -303,7 +303,7 @@ impl Anomaly {
 
     /// Whether its operation has had no requests for a while, and none that would show a recovery.
     pub(crate) fn is_unused(&self, history: &History) -> bool {
-        let counted = history.line(&history.operations, |key| self.scope.has(key), None);
+        let counted = history.scope_line(&history.operations, &self.scope, None);
         // The minute after the last harm may have a few healthy requests by chance.
         self.harm != Harm::Absence
             && history.end >= self.seen + SLOW_UNUSED

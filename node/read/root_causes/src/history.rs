@@ -69,6 +69,11 @@ impl Scope {
         }
     }
 
+    /// Its service as the tables of a [`History`] name it.
+    fn counted_service(&self) -> Service {
+        Service::new(&self.environment, &self.namespace, &self.service)
+    }
+
     pub(crate) fn has(&self, key: &Key) -> bool {
         self.has_named(key, |own| *own == *key.name)
     }
@@ -229,24 +234,23 @@ impl History {
         let ingest_rates = store.ingest_rates();
         let building = store.compute(move || {
             // Each scope becomes one series, whatever its cluster.
-            let scope = |Key {
-                             service, kind, name, ..
-                         }: &Key| {
-                let service = Service::new(service.environment(), service.namespace(), service.name());
+            let mut counted_services = BTreeMap::<Service, Service>::new();
+            let mut scope = |key: &Key| {
+                let counted = counted_services
+                    .entry(key.service.clone())
+                    .or_insert_with_key(|sent| Service::new(sent.environment(), sent.namespace(), sent.name()));
                 Some(Key {
-                    service,
-                    kind: *kind,
-                    name: name.clone(),
+                    service: counted.clone(),
+                    kind: key.kind,
+                    name: key.name.clone(),
                     ..Key::default()
                 })
             };
-            let services = tables
-                .iter()
-                .flat_map(Table::keys)
-                .map(|key| key.service.clone())
-                .collect();
             let mut sum = Sum::default();
-            tables.into_iter().for_each(|table| sum.add_mapped(&table, scope, Some));
+            for table in tables {
+                sum.add_mapped(&table, &mut scope, Some);
+            }
+            let services = counted_services.into_keys().collect();
             let operations = discount_rate_changes(sum.finish(), &ingest_rates, start / 60, minutes);
             let mut is_active = vec![false; minutes];
             let mut last_minutes = BTreeMap::<String, usize>::new();
@@ -391,8 +395,18 @@ impl History {
 
     /// By minute, the sum of the chosen series of one of its tables.
     pub(crate) fn line(&self, table: &Table, is_chosen: impl Fn(&Key) -> bool, limit: Option<f64>) -> Vec<Cell> {
+        self.sum_by_minute(table.series_where(is_chosen), limit)
+    }
+
+    /// [`History::line`] for the series of a scope, in the table of operations or of lags.
+    pub(crate) fn scope_line(&self, table: &Table, scope: &Scope, limit: Option<f64>) -> Vec<Cell> {
+        let of_service = table.series_of(&scope.counted_service());
+        self.sum_by_minute(of_service.filter(|series| scope.has(series.key)), limit)
+    }
+
+    fn sum_by_minute<'a>(&self, chosen: impl Iterator<Item = Series<'a>>, limit: Option<f64>) -> Vec<Cell> {
         let mut line = vec![Cell::default(); self.minutes()];
-        for series in table.series_where(is_chosen) {
+        for series in chosen {
             series
                 .points()
                 .for_each(|(at, tally)| line[at as usize].add(&Cell::of(&tally, limit)));
@@ -402,7 +416,7 @@ impl History {
 
     /// By minute, the failures among all requests to a service, also among those that begin in it.
     pub(crate) fn service_line(&self, scope: &Scope) -> Vec<Cell> {
-        self.line(&self.operations, |key| scope.is_of(&key.service), None)
+        self.sum_by_minute(self.operations.series_of(&scope.counted_service()), None)
     }
 
     /// Each service, with the last minute in which it has a request.

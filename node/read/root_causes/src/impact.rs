@@ -136,7 +136,7 @@ impl Suffering<'_> {
         let mut counts = vec![RequestCount::default(); history.minutes()];
         for anomaly in &self.anomalies {
             let hits = anomaly.line(history)?;
-            let counted = history.line(&history.operations, |key| anomaly.scope.has(key), None);
+            let counted = history.scope_line(&history.operations, &anomaly.scope, None);
             for (minute, count) in counts.iter_mut().enumerate() {
                 let arrived = counted[minute].requests;
                 let is_missing = anomaly.harm == Harm::Absence
@@ -164,7 +164,7 @@ impl Suffering<'_> {
         }
         let mut sums = vec![0; history.minutes()];
         for anomaly in &self.anomalies {
-            let counted = history.line(&history.operations, |key| anomaly.scope.has(key), None);
+            let counted = history.scope_line(&history.operations, &anomaly.scope, None);
             let timed = anomaly.line_at(history, Some(0.0)).unwrap_or_default();
             for (sum, (counted, timed)) in sums.iter_mut().zip(counted.iter().zip(timed)) {
                 let requests = (counted.requests * self.part_of(anomaly)).round();
