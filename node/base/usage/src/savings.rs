@@ -37,9 +37,10 @@ pub enum RuleKind {
 impl TenantUsage {
     /// Adds the savings to the breakdown.
     pub fn add_savings(&mut self) {
-        let (totals, Some(breakdown)) = (&self.totals, &mut self.breakdown) else {
+        let Some(breakdown) = &mut self.breakdown else {
             return;
         };
+        let totals = &self.totals;
         let add = |share: &mut Share, kind: RuleKind, rule: Option<String>| {
             let part = |of: u64| (of as f64 * share.bytes as f64 / totals.stored_bytes.max(1) as f64) as u64;
             share.saving = rule.map(|rule| Saving {
