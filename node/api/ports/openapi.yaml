@@ -72,8 +72,8 @@ paths:
         - {name: classify, in: query, description: "Adds the attributes `span:role`, `span:failure`, `span:rules`, `span:selfTime` and `span:criticalPath` to the spans. The last lists the start and end of each part, in nanoseconds. Not with `q`.", schema: *off}
         - {name: span_pruning, in: query, description: Folds similar sibling spans into one that summarises them., schema: *off}
         - {name: span_pruning_group_by, in: query, description: "Patterns of attribute keys, with commas, in which folded spans must agree.", schema: *text}
-        - {name: span_pruning_min_spans, in: query, description: The smallest group that is folded., schema: &integer {type: integer}}
-        - {name: span_pruning_max_parent_depth, in: query, description: Levels of parents that are folded too., schema: *integer}
+        - {name: span_pruning_min_spans, in: query, description: The minimum number of similar spans that are folded., schema: &integer {type: integer}}
+        - {name: span_pruning_max_parent_depth, in: query, description: How many levels of parents are folded too., schema: *integer}
         - *tenant
         - &clusters {$ref: "#/components/parameters/clusters"}
         - &consistency {$ref: "#/components/parameters/consistency"}
@@ -172,11 +172,11 @@ paths:
         - *start
         - *end
         - &since {$ref: "#/components/parameters/since"}
-        - {name: minDuration, in: query, description: "The shortest trace, such as `100ms`.", schema: *text}
-        - {name: maxDuration, in: query, description: The longest trace., schema: *text}
-        - {name: limit, in: query, description: The most traces., schema: &positive {type: integer, minimum: 1}}
-        - {name: spss, in: query, description: The most spans of each spanset., schema: &count {type: integer, minimum: 0}}
-        - {name: cursor, in: query, description: "The header `X-Vivace-Cursor` of the page before.", schema: *text}
+        - {name: minDuration, in: query, description: "The minimum duration of a trace, such as `100ms`.", schema: *text}
+        - {name: maxDuration, in: query, description: The maximum duration of a trace., schema: *text}
+        - {name: limit, in: query, description: The maximum number of traces., schema: &positive {type: integer, minimum: 1}}
+        - {name: spss, in: query, description: The maximum number of spans in each spanset., schema: &count {type: integer, minimum: 0}}
+        - {name: cursor, in: query, description: "The value of the header `X-Vivace-Cursor` in the answer with the previous page.", schema: *text}
         - {name: nanos, in: query, description: "Adds each trace's exact duration to its first spanset, as `trace:durationNanos`.", schema: *off}
         - &explain {name: explain, in: query, description: Returns the plan and the cost in place of the result., schema: *off}
         - *tenant
@@ -201,11 +201,11 @@ paths:
       summary: Attribute names by scope
       parameters: &tagParameters
         - {name: scope, in: query, description: Only this scope., schema: {type: string, enum: [none, span, resource, event, link, instrumentation, intrinsic]}}
-        - &filter {name: q, in: query, description: "Only of spans that match this TraceQL filter, which may be unfinished.", schema: *text}
+        - &filter {name: q, in: query, description: "Lists only the names or values of spans that match this TraceQL filter. The filter may be incomplete, as it is while a user types.", schema: *text}
         - *start
         - *end
         - *since
-        - &limit {name: limit, in: query, description: The most names or values., schema: *count}
+        - &limit {name: limit, in: query, description: The maximum number of names or values., schema: *count}
         - *tenant
         - *clusters
         - *consistency
@@ -268,8 +268,8 @@ paths:
         - *end
         - *since
         - {name: step, in: query, description: "Time between samples, such as `1m`. Default: by the range.", schema: *text}
-        - {name: exemplars, in: query, description: The most exemplars., schema: *count}
-        - &maxSeries {name: maxSeries, in: query, description: The most series., schema: *count}
+        - {name: exemplars, in: query, description: The maximum number of exemplars., schema: *count}
+        - &maxSeries {name: maxSeries, in: query, description: The maximum number of series., schema: *count}
         - *explain
         - *tenant
         - *clusters
@@ -303,15 +303,15 @@ paths:
       parameters:
         - {name: by, in: query, description: The subject of a row., schema: {type: string, enum: [service, operation, pod, call, statement, slowest], default: service}}
         - {name: service, in: query, description: "Only this service, or the calls from and to it.", schema: *text}
-        - {name: namespace, in: query, description: "Only the services of this namespace, likewise.", schema: *text}
-        - {name: operation, in: query, description: "With `by=operation` or `by=slowest`: only this one. The former has its curves in `all`.", schema: *text}
-        - {name: peer, in: query, description: "With `by=call` or `by=statement`: only this database, host or queue. The former has its curves in `all`.", schema: *text}
+        - {name: namespace, in: query, description: "Only the services of this namespace.", schema: *text}
+        - {name: operation, in: query, description: "With `by=operation` or `by=slowest`: only this one. With the first of these values, the field `all` has its curves.", schema: *text}
+        - {name: peer, in: query, description: "With `by=call` or `by=statement`: only this database, host or queue. With the first of these values, the field `all` has its curves.", schema: *text}
         - &peerType {name: type, in: query, description: The type of `peer`., schema: {type: string, enum: [database, host, queue]}}
         - &peerSystem {name: system, in: query, description: "The database system of `peer`, such as `postgresql`.", schema: *text}
         - &onlyEnv {name: env, in: query, description: "Only this environment; `(none)` for spans without one.", schema: *text}
         - {name: q, in: query, description: Only the spans that this TraceQL search finds. They are scanned., schema: *text}
         - {name: rows, in: query, description: "With `false`, the answer has only the totals.", schema: {type: boolean, default: true}}
-        - {name: limit, in: query, description: "The most rows: by default 500 with `by=statement`, and 100 with `by=slowest`.", schema: {type: integer, maximum: 1000}}
+        - {name: limit, in: query, description: "The maximum number of rows. The default is 500 with `by=statement`, and 100 with `by=slowest`.", schema: {type: integer, maximum: 1000}}
         - &prefer {name: prefer, in: query, description: "With `summaries`, stored spans are scanned for precision only in a range with up to 50,000.", schema: {type: string, enum: [precision, summaries], default: precision}}
         - *start
         - *end
@@ -337,9 +337,9 @@ paths:
         - {name: peer, in: query, description: "Instead of `origin`: the failed calls to this database, host or queue.", schema: *text}
         - *peerType
         - *peerSystem
-        - {name: status, in: query, description: "Only groups with one of these, such as `new,regressed`.", schema: *text}
+        - {name: status, in: query, description: "Only groups that have one of these statuses, such as `new,regressed`.", schema: *text}
         - {name: text, in: query, description: "Only groups with all these words, or whose error is this message without its values. At most 4,096 bytes.", schema: *text}
-        - {name: limit, in: query, description: The most groups., schema: {type: integer, default: 100, maximum: 1000}}
+        - {name: limit, in: query, description: The maximum number of groups., schema: {type: integer, default: 100, maximum: 1000}}
         - *prefer
         - *start
         - *end
@@ -398,8 +398,8 @@ paths:
         - *end
         - *since
         - &ago {name: ago, in: query, description: "Takes the baseline from this much earlier, such as `1d`.", schema: *text}
-        - &errors {name: errors, in: query, description: The additional share of requests with an error that matters., schema: {type: string, default: "0.01"}}
-        - &times {name: times, in: query, description: The factor on calls and times that matters., schema: {type: number, default: 2}}
+        - &errors {name: errors, in: query, description: The smallest rise in the share of failed requests that counts as a finding., schema: {type: string, default: "0.01"}}
+        - &times {name: times, in: query, description: The smallest factor by which calls or times must grow to count as a finding., schema: {type: number, default: 2}}
         - *tenant
       responses:
         "200": {description: The changes., content: {application/json: {schema: {$ref: "#/components/schemas/Changes"}}}}
@@ -439,7 +439,7 @@ paths:
         - {name: by, in: query, description: The subject of a series., schema: {type: string, enum: [service, operation], default: service}}
         - {name: service, in: query, description: Only this service., schema: *text}
         - {name: env, in: query, description: "Only this environment; `(none)` for spans without one.", schema: *text}
-        - {name: window, in: query, description: Up to eight durations that end now., schema: {type: string, default: "5m,30m,1h,6h"}}
+        - {name: window, in: query, description: Up to eight lengths of time windows. Each window ends now., schema: {type: string, default: "5m,30m,1h,6h"}}
         - {name: threshold, in: query, description: Up to eight durations above which a request is slow., schema: {type: string, default: 500ms}}
         - *tenant
       responses: *scraped
@@ -484,11 +484,11 @@ paths:
       parameters: &compared
         - {name: service, in: query, description: "`service.name` of the new pods.", schema: *text, example: checkout}
         - {name: new, in: query, description: "A version, image tag, pod-template hash, Deployment or TraceQL filter. Default: the newest pods.", schema: *text}
-        - {name: old, in: query, description: "As `new`. Default: the other pods.", schema: *text}
+        - {name: old, in: query, description: "Selects the pods of the baseline, in the same forms as `new`. Default: the other pods.", schema: *text}
         - {name: namespace, in: query, description: Only pods of this namespace., schema: *text}
         - {name: env, in: query, description: "Only pods of this environment, or `(none)` for those without one. Default: each environment that has a rollout is judged, and a failure in any decides.", schema: *text}
-        - {name: ignore, in: query, description: "Findings that contain one of these texts, with commas, do not fail.", schema: *text}
-        - {name: ok, in: query, description: "Verdicts other than these are 409. Default: all, and `pass,inconclusive` for the payload of Flagger.", schema: *text}
+        - {name: ignore, in: query, description: "A comma-separated list of texts. A finding that contains one of them does not fail the rollout.", schema: *text}
+        - {name: ok, in: query, description: "The verdicts that get the status 200. Any other verdict gets 409. Default: all, and `pass,inconclusive` for the payload of Flagger.", schema: *text}
         - {name: q, in: query, description: Compares the requests that this TraceQL search finds in place of versions., schema: *text}
         - {name: selection, in: query, description: "With `q`: how the two sides are chosen.", schema: {type: string, enum: [window, widened, slowest]}}
         - *start
@@ -714,7 +714,7 @@ paths:
       tags: [The node]
       operationId: listTenants
       summary: The tenants that have spans, one a line
-      parameters: [{name: after, in: query, description: The last tenant of the page before., schema: *text}]
+      parameters: [{name: after, in: query, description: The last tenant of the previous page. The list continues after it., schema: *text}]
       responses: *plain
   /status/usage:
     get:
@@ -755,7 +755,7 @@ components:
     basic: {type: http, scheme: basic, description: The token as the password.}
   parameters:
     start: {name: start, in: query, description: "The range's start: Unix seconds, milliseconds, microseconds or nanoseconds, or RFC 3339.", schema: *text}
-    end: {name: end, in: query, description: "The range's end, in the same forms.", schema: *text}
+    end: {name: end, in: query, description: "The end of the time range, in the same formats as `start`.", schema: *text}
     since: {name: since, in: query, description: "In place of `start`: the range's length, such as `15m`.", schema: *text}
     tenant: {name: X-Scope-OrgID, in: header, description: "The tenant, where there are several; a query may name `a|b`.", schema: *text}
     clusters: {name: X-Vivace-Clusters, in: header, description: "`all`, or names of clusters with commas. Without it, a request covers only the cluster that receives it.", schema: *text}
