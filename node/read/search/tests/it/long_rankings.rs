@@ -115,6 +115,9 @@ async fn the_joins_and_jobs_of_a_page_do_not_grow_with_the_long_traces() {
     }
 }
 
+/// Whether the trace with this number matches.
+type TraceFilter<'a> = &'a dyn Fn(u32) -> bool;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ranking_changes_no_answer() {
     // Only the larger number makes all searches share one set of long traces.
@@ -124,7 +127,7 @@ async fn a_ranking_changes_no_answer() {
             end_unix_nanos: SHIPPED + 2 * SECOND,
             ..around(SHIPPED)
         };
-        let cases: [(&str, TimeRange, &dyn Fn(u32) -> bool); 7] = [
+        let cases: [(&str, TimeRange, TraceFilter<'_>); 7] = [
             ("{ }", around(SHIPPED), &|_| true),
             ("{ }", early_shipments, &|trace| {
                 shipped_at(trace) <= SHIPPED + 2 * SECOND
