@@ -1,4 +1,4 @@
-//! What sampling at ingestion saves, and how fast it follows a target: `cargo bench -p vivace-e2e --bench sampling`.
+//! The savings of sampling at ingestion, and how fast it follows a target: `cargo bench -p vivace-e2e --bench sampling`.
 //!
 //! Three nodes with their defaults, three copies, TLS and a counting S3 server receive four million spans
 //! (`VIVACE_BENCH_SPANS`) of a company with 400 services. A new cluster is started for each of three runs:

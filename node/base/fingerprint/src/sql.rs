@@ -85,7 +85,8 @@ const HEX_ID_BYTES_MIN: usize = 16;
 
 /// The bytes of plain names and numbers. A table, because a branch for each kind is unpredictable.
 static IS_PLAIN: [bool; 256] = {
-    let (mut table, mut byte) = ([false; 256], 0_u8);
+    let mut table = [false; 256];
+    let mut byte = 0_u8;
     while byte.is_ascii() {
         table[byte as usize] = byte.is_ascii_alphanumeric() || byte == b'_';
         byte += 1;

@@ -69,7 +69,7 @@ impl Scope {
         }
     }
 
-    /// Its service as the tables of a [`History`] name it.
+    /// The scope's service as the tables of a [`History`] name it.
     fn counted_service(&self) -> Service {
         Service::new(&self.environment, &self.namespace, &self.service)
     }

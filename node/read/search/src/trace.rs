@@ -270,7 +270,9 @@ fn copy_spans(
     whole: &mut WholeTrace,
     bytes_max: u64,
 ) -> Result<()> {
-    let (view, mut owners, mut span) = (writer.view(), OwnerIds::default(), Vec::new());
+    let view = writer.view();
+    let mut owners = OwnerIds::default();
+    let mut span = Vec::new();
     for row in rows {
         if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
             whole.is_cut = true;

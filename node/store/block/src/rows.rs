@@ -431,7 +431,9 @@ impl SpanRows {
     }
 
     pub(crate) fn append_rows_to(&self, rows: impl Iterator<Item = u32>, table: &mut SpanTable) -> crate::Result<()> {
-        let (writer, mut owners, mut span) = (self.writer(), OwnerIds::default(), Vec::new());
+        let writer = self.writer();
+        let mut owners = OwnerIds::default();
+        let mut span = Vec::new();
         for row in rows {
             let resource = owners.resource(self.resource[row as usize], self.resource(row), table)?;
             let scope = owners.scope(self.scope[row as usize], self.scope(row), table)?;

@@ -22,7 +22,7 @@ pub(super) struct BulkDownload {
     api: Endpoint,
     /// The traces that have not arrived, each with the caller's name for it.
     pending: BTreeMap<TraceId, String>,
-    /// Their number at the last request.
+    /// The number of pending traces at the last request.
     requested: usize,
     response: Option<Response>,
     received: BytesMut,
@@ -109,7 +109,8 @@ mod tests {
     fn records_are_whole_wherever_the_stream_is_cut() {
         let stream = b"\0\0\0\x02ab\0\0\0\0\0\0\0\x03cde\0\0\0\x09cut";
         for piece_bytes in 1..=stream.len() {
-            let (mut received, mut records) = (BytesMut::new(), Vec::new());
+            let mut received = BytesMut::new();
+            let mut records = Vec::new();
             for piece in stream.chunks(piece_bytes) {
                 received.extend_from_slice(piece);
                 records.extend(std::iter::from_fn(|| take_record(&mut received).unwrap()));

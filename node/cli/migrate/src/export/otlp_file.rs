@@ -104,7 +104,8 @@ impl Export {
     ) -> Result<()> {
         // Pages are in one order whatever the window, so both halves continue from the cursor of the whole.
         let mut searches = vec![(hour, None::<String>)];
-        let (mut matched, mut wanted) = (HashSet::new(), Vec::new());
+        let mut matched = HashSet::new();
+        let mut wanted = Vec::new();
         while let Some((window, cursor)) = searches.pop() {
             let page = self.search(window, cursor.as_deref()).await;
             let is_too_large = match &page {

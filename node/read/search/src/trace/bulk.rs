@@ -270,9 +270,11 @@ impl Reading {
     fn new(stored: RowGroup, traces: &[TraceId], budget: &Budget) -> Result<Self, Failure> {
         let held = budget.reserve(stored.bytes())?;
         let (ordinals, ids) = stored.traces().map_err(shard::Error::from)?;
-        let (mut pieces, mut start) = (VecDeque::new(), 0);
+        let mut pieces = VecDeque::new();
+        let mut start = 0;
         for run in ordinals.chunk_by(|one, next| one == next) {
-            let (trace, end) = (ids[run[0] as usize], start + run.len() as u32);
+            let trace = ids[run[0] as usize];
+            let end = start + run.len() as u32;
             pieces.extend(traces.binary_search(&trace).is_ok().then_some((trace, start..end)));
             start = end;
         }

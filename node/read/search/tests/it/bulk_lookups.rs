@@ -24,7 +24,8 @@ fn spans_of(table: &SpanTable) -> Spans {
         table.write_span(row as u32, &mut span);
         // The order of the attributes follows that of the pieces.
         span.sort_unstable();
-        let (resource, scope) = (table.resource()[row], table.scope()[row]);
+        let resource = table.resource()[row];
+        let scope = table.scope()[row];
         [
             span,
             table.resources().get(resource).to_vec(),
@@ -41,7 +42,8 @@ async fn in_bulk(
     bytes_max: u64,
     budget: Budget,
 ) -> (BTreeMap<TraceId, Spans>, ScanStats) {
-    let (snapshot, context) = (fixture.snapshot().await, fixture.context(budget));
+    let snapshot = fixture.snapshot().await;
+    let context = fixture.context(budget);
     let mut lookup = BulkLookup::new(&snapshot, &context, traces.to_vec(), bytes_max)
         .await
         .unwrap();
@@ -54,7 +56,9 @@ async fn in_bulk(
 }
 
 async fn one_by_one(fixture: &Fixture, traces: &[TraceId]) -> BTreeMap<TraceId, Spans> {
-    let (snapshot, budget, mut found) = (fixture.snapshot().await, Budget::default(), BTreeMap::new());
+    let snapshot = fixture.snapshot().await;
+    let budget = Budget::default();
+    let mut found = BTreeMap::new();
     for trace in traces {
         let reading = whole_trace(&snapshot, &fixture.blocks, *trace, TraceSources::ALL, u64::MAX, &budget);
         let spans = spans_of(&reading.await.unwrap().spans);
@@ -102,7 +106,8 @@ fn the_traces_are_those_of_single_lookups_wherever_their_spans_lie() {
 async fn each_row_group_is_read_once_through_filters_and_through_indexes() {
     let mut fixture = with_blocks(20, 200).await;
     fixture.send(&[step(7, 50, "live", NOW), step(200, 0, "live", NOW)]);
-    let (traces, view) = (ids(202), fixture.catalog.view());
+    let traces = ids(202);
+    let view = fixture.catalog.view();
     let row_groups: usize = view.blocks().map(|record| record.row_groups.len()).sum();
     let (found, stats) = in_bulk(&fixture, &traces, u64::MAX, Budget::default()).await;
     assert_eq!((found.len(), stats.row_groups as usize), (201, row_groups));
@@ -118,7 +123,8 @@ async fn each_row_group_is_read_once_through_filters_and_through_indexes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trace_is_whole_or_left_out() {
-    let (fixture, traces) = (with_blocks(3, 9_000).await, ids(9_000));
+    let fixture = with_blocks(3, 9_000).await;
+    let traces = ids(9_000);
     let limits = Limits {
         memory_max: 8 << 20,
         ..Limits::default()
@@ -131,7 +137,8 @@ async fn a_trace_is_whole_or_left_out() {
         [].into()
     );
 
-    let (view, store) = (fixture.catalog.view(), &fixture.flusher.store);
+    let view = fixture.catalog.view();
+    let store = &fixture.flusher.store;
     let last = view.object(view.blocks().last().unwrap().object).unwrap();
     store.inner().delete(&store.path(&last.path)).await.unwrap();
     let (found, stats) = in_bulk(&fixture, &traces[..9], u64::MAX, Budget::default()).await;

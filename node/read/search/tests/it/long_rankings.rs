@@ -156,7 +156,8 @@ async fn a_ranking_changes_no_answer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_go_beyond_the_leading_traces() {
     let fixture = with_orders(200).await;
-    let (mut found, mut after) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut after = None;
     loop {
         let answer = page(&fixture, "{ }", around(SHIPPED), after).await;
         let Some(last) = answer.traces.last() else { break };

@@ -112,11 +112,13 @@ impl Api {
         };
         let asked = Asked::new("export", Some(format!("{} trace ids", query.trace_ids.len())), None);
         let (sink, mut answers) = tokio::sync::mpsc::channel(TRACES_QUEUED_MAX);
-        let (api, limits) = (Arc::clone(self), caller.limits.clone());
+        let api = Arc::clone(self);
+        let limits = caller.limits.clone();
         let writing = async move {
             let span = caller.span(asked.kind);
             let entry = api.begin_entry(&caller, asked, &span);
-            let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
+            let concurrent = caller.limits.queries_concurrent_max;
+            let queued = caller.limits.queries_queued_max;
             let _permit = api.queue.acquire(&query.tenant, concurrent, queued).await?;
             let mut outcome = span.record(span.run(api.querier.export_traces(query, sink)).await);
             entry.finish(&mut outcome);

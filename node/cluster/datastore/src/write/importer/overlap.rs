@@ -255,7 +255,8 @@ impl Overlap {
         if self.new.len() == table.len() {
             return Ok(Cow::Borrowed(table));
         }
-        let (mut kept, mut owners) = (SpanTable::new(), OwnerIds::default());
+        let mut kept = SpanTable::new();
+        let mut owners = OwnerIds::default();
         let rows = Vec::from_iter(self.new.iter().map(|row| *row as u32));
         for (&row, span) in self.new.iter().zip(table.written_spans(&rows)) {
             let resource = table.resource()[row];

@@ -153,7 +153,9 @@ impl LongPieces {
         if crowded.is_empty() {
             return Ok(());
         }
-        let (snapshot, context, long) = (Arc::clone(&self.snapshot), self.context.clone(), Arc::clone(&self.long));
+        let snapshot = Arc::clone(&self.snapshot);
+        let context = self.context.clone();
+        let long = Arc::clone(&self.long);
         let stages = Arc::clone(&driver.stages);
         let ranking = self.context.inspect(&self.snapshot.tenant, move |fetch_context| {
             let mut ranker = Ranker {
@@ -188,7 +190,9 @@ impl LongPieces {
         let joined = std::mem::take(&mut *self.joined.lock());
         let stages = Arc::clone(&driver.stages);
         let scanning = self.context.inspect(&self.snapshot.tenant, move |fetch_context| {
-            let (floor, budget, mut cost) = (search.floor(), &fetch_context.budget, ScanStats::default());
+            let floor = search.floor();
+            let budget = &fetch_context.budget;
+            let mut cost = ScanStats::default();
             for rest in postponed {
                 if search.is_cut_off(rest.latest_start(), true) {
                     continue;

@@ -86,7 +86,7 @@ pub(super) struct RankedTrace {
 pub(super) struct Ranking {
     /// Newest first.
     pub(super) traces: Vec<RankedTrace>,
-    /// Their ordinals.
+    /// The ordinals of `traces`.
     ranked: RowSet,
     /// Of the row group, with those that are not long.
     trace_count: usize,
@@ -153,7 +153,7 @@ fn ordinals_of(traces: &[RankedTrace], trace_count: usize) -> RowSet {
 
 /// The first part of a trace, which lies outside the row groups that are ranked.
 struct FirstPart {
-    /// Its start according to the list.
+    /// The part's start according to the list.
     listed_unix_nanos: u64,
     /// The earliest start that was read, and its block.
     witnessed: Option<(u64, BlockId)>,
@@ -228,7 +228,9 @@ impl Ranker<'_> {
         };
         let holders = self.snapshot.blocks().filter(|record| record.spans > 0);
         let holders = Vec::from_iter(holders.filter(|record| listed_in(record).next().is_some()).cloned());
-        let (mut rest, mut missing, mut is_readable) = (holders.as_slice(), Vec::new(), true);
+        let mut rest = holders.as_slice();
+        let mut missing = Vec::new();
+        let mut is_readable = true;
         while !rest.is_empty() {
             let opening = open_leading(self.snapshot, self.context, rest, Probes::Any.into(), &mut missing);
             let open = self.fetch_context.wait(opening)?;
@@ -283,7 +285,9 @@ fn pieces_of(
     long: &Arc<LongTraces>,
     first_parts: &mut HashMap<TraceId, FirstPart>,
 ) -> Ranking {
-    let (trace_count, of_block, mut traces) = (starts.len(), record.times(), Vec::new());
+    let trace_count = starts.len();
+    let of_block = record.times();
+    let mut traces = Vec::new();
     for (ordinal, (id, start_unix_nanos)) in (0..).zip(starts) {
         let Some(times) = long.times_of(&id).filter(|times| times.is_near(&of_block, 0)) else {
             continue;

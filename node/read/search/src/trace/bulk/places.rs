@@ -142,7 +142,7 @@ async fn ask_indexes(snapshot: &Snapshot, blocks: &Blocks, traces: &[(TraceId, u
     indexed
 }
 
-/// Those of the `groups` that hold any of the ascending `traces`.
+/// The `groups` that hold any of the ascending `traces`.
 async fn confirm(
     open: &OpenBlock,
     source: Source,
