@@ -112,6 +112,38 @@ fn ordinary_values() -> impl Strategy<Value = (&'static str, String)> {
     ]
 }
 
+#[test]
+fn a_key_that_ends_in_a_password_beyond_ascii_is_a_secret() {
+    let redactor = without(&[]);
+    let is_redacted = |key: &str| {
+        let in_map = map(&[(key, text("qhunter2027"))]);
+        [
+            stored(&redactor, key, &text("qhunter2027")),
+            stored(&redactor, "body", &in_map),
+        ]
+        .map(|once| once.is_some())
+    };
+    #[rustfmt::skip]
+    let secret = [
+        "user.пароль", "новыйПароль", "DB_ПАРОЛЬ", "用户密码", "db.密碼", "パスワード", "user.비밀번호", "סיסמה", "รหัสผ่าน", "पासवर्ड",
+        "db.lösenord", "noweHasło", "şifre",
+    ];
+    for key in secret {
+        assert_eq!(is_redacted(key), [true; 2], "{key}");
+    }
+    for key in [
+        "пароль.политика",
+        "пользователь",
+        "密码长度",
+        "订单号码",
+        "パスワード.policy",
+        "größe",
+        "hasło_typ",
+    ] {
+        assert_eq!(is_redacted(key), [false; 2], "{key}");
+    }
+}
+
 proptest! {
     #[test]
     fn a_secret_goes_in_every_form_and_spelling((name, value) in secrets(), spelling in 0..6_usize) {

@@ -112,6 +112,12 @@ const ENDINGS: &[(&str, &[&str], Option<Name>)] = &[
     ("principal", &["msclient"], Some(Name::Key)),
     ("userinfo", &[" x", "api"], Some(Name::Ambiguous)),
 ];
+/// Words for a password that have letters beyond ASCII, each in its usual spellings.
+#[rustfmt::skip]
+const NON_ASCII_PASSWORDS: &[&str] = &[
+    "пароль", "Пароль", "ПАРОЛЬ", "密码", "密碼", "パスワード", "비밀번호", "סיסמה", "รหัสผ่าน", "पासवर्ड", "lösenord", "Lösenord",
+    "hasło", "Hasło", "şifre", "Şifre",
+];
 const ANY: &[&str] = &[""];
 #[rustfmt::skip]
 const ACCOUNTS: &[&str] = &[
@@ -157,6 +163,9 @@ impl Name {
     pub(super) fn of(written: &[u8]) -> Option<Self> {
         if !may_denote_secret(written) {
             return None;
+        }
+        if !written.is_ascii() && ends_in_non_ascii_password(written) {
+            return Some(Self::Password);
         }
         let mut letters = Letters::of(written);
         let mut end = letters.count;
@@ -271,8 +280,13 @@ pub(super) fn may_denote_secret(text: &[u8]) -> bool {
             // Most spans have a port, which ends like `passwort`.
             LAST_LETTERS.may_contain(*last) && !text.ends_with(b"port")
         }
+        Some(last) if !last.is_ascii() && ends_in_non_ascii_password(text) => true,
         _ => LAST_LETTERS.may_contain(last_letters(text)),
     }
+}
+
+fn ends_in_non_ascii_password(text: &[u8]) -> bool {
+    NON_ASCII_PASSWORDS.iter().any(|word| text.ends_with(word.as_bytes()))
 }
 
 fn last_letters(text: &[u8]) -> [u8; 3] {
