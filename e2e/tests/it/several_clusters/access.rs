@@ -166,6 +166,8 @@ async fn grants_and_both_views_apply_to_remote_spans() {
         "{answer:?}"
     );
 
+    // A running node renames files, and grep fails on a file that vanishes.
+    eu.node.stop().await.unwrap();
     let mut search_of_disk = Command::new("grep");
     search_of_disk
         .args(["--recursive", "--quiet", "us-shop"])
