@@ -440,12 +440,12 @@ impl Counter {
             return Table::default();
         };
         let (groups, mut numbers) = grouping.grouped(|key| {
-            is_wanted(Labels {
-                service: &self.services[key.service as usize],
-                other: key.other.map(|other| &self.services[other as usize]),
-                name: self.classifier.text(key.name),
-                detail: self.classifier.text(key.detail),
-            })
+            is_wanted(Labels::new(
+                &self.services[key.service as usize],
+                key.other.map(|other| &self.services[other as usize]),
+                self.classifier.text(key.name),
+                self.classifier.text(key.detail),
+            ))
         });
         let mut groups = Vec::from_iter(groups.into_iter().map(|(key, range)| (self.named(key), range)));
         groups.sort_unstable_by(|a, b| a.0.cmp(&b.0));

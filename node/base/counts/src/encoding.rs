@@ -12,6 +12,8 @@
 //! ```
 //! Numbers are LEB128.
 
+use std::cell::OnceCell;
+use std::ops::Range;
 use std::sync::Arc;
 
 use classifier::Peer;
@@ -19,7 +21,8 @@ use hashbrown::HashMap;
 use model::ByteReader;
 use model::proto::{write_sized, write_varint};
 
-use crate::key::{Key, Labels, Service, Text};
+use crate::definitions::SERVICE_KEYS;
+use crate::key::{ENVIRONMENT, Key, Labels, NAME, Service, Text};
 use crate::table::Table;
 use crate::{Origin, Subject};
 
@@ -85,7 +88,8 @@ impl Table {
     /// [`Table::decode`] for the series that `is_wanted` accepts. The others cost no allocation.
     pub fn decode_where(from: &mut ByteReader<'_>, is_wanted: impl Fn(Labels<'_>) -> bool) -> Option<Table> {
         let (resolution, earliest) = (from.varint32()?, from.varint32()?);
-        let services: Vec<Service> = (0..from.varint()?).map(|_| read_service(from)).collect::<Option<_>>()?;
+        let services = (0..from.varint()?).map(|_| StoredService::read(from));
+        let services: Vec<_> = services.collect::<Option<_>>()?;
         let streams = [from.bytes()?, from.bytes()?, from.bytes()?, from.bytes()?];
         let [mut keys, mut texts, mut times, mut lengths] = streams.map(ByteReader::new);
         let mut table = Table {
@@ -96,21 +100,25 @@ impl Table {
         let mut owner = 0_u32;
         while !keys.is_empty() {
             owner = owner.checked_add(keys.varint32()?)?;
-            let labels = Labels {
-                service: services.get(owner as usize)?,
-                other: match keys.varint32()?.checked_sub(1) {
-                    Some(number) => Some(services.get(number as usize)?),
-                    None => None,
-                },
-                name: read_text(&mut texts)?,
-                detail: read_text(&mut texts)?,
+            let service = services.get(owner as usize)?;
+            let other = match keys.varint32()?.checked_sub(1) {
+                Some(number) => Some(services.get(number as usize)?),
+                None => None,
             };
+            let labels = Labels {
+                service: service.first(NAME),
+                environment: service.first(ENVIRONMENT),
+                other: other.map(|other| other.first(NAME)),
+                name: texts.bytes()?,
+                detail: texts.bytes()?,
+            };
+            let is_wanted = is_wanted(labels);
             let [kind, flags] = keys.array()?;
             let subject = match flags & HAS_SUBJECT {
                 0 => None,
-                _ => Some(read_subject(&mut texts)?),
+                _ if is_wanted => Some(Arc::new(read_subject(&mut texts, decode_text)?)),
+                _ => read_subject(&mut texts, |_| Some(())).map(|_| None)?,
             };
-            let is_wanted = is_wanted(labels);
             let mut time = earliest;
             for at in 0..keys.varint().filter(|cells| *cells > 0)? {
                 time = time.checked_add(times.varint32().filter(|delta| *delta > 0 || at == 0)?)?;
@@ -122,17 +130,20 @@ impl Table {
             }
             if is_wanted {
                 table.keys.push(Key {
-                    service: labels.service.clone(),
-                    name: shared(labels.name),
-                    detail: shared(labels.detail),
+                    service: service.decoded()?,
+                    name: decode_text(labels.name)?,
+                    detail: decode_text(labels.detail)?,
                     kind,
                     is_root: flags & 1 != 0,
                     is_orphan: flags & 128 != 0,
                     has_links: flags & 2 != 0,
                     has_failed_callee: flags & 4 != 0,
                     peer: *Peer::ALL.get(usize::from(flags >> 3 & 7))?,
-                    other: labels.other.cloned(),
-                    subject: subject.map(|subject| Arc::new(subject.map_texts(shared))),
+                    other: match other {
+                        Some(other) => Some(other.decoded()?),
+                        None => None,
+                    },
+                    subject,
                 });
             }
         }
@@ -140,14 +151,42 @@ impl Table {
     }
 }
 
-fn read_service(from: &mut ByteReader<'_>) -> Option<Service> {
-    let mut service = Service::default();
-    for value in Arc::make_mut(&mut service.0) {
-        if let Some(length) = from.varint32()?.checked_sub(1) {
-            *value = Some(shared(str::from_utf8(from.take(length as usize)?).ok()?));
+/// A service in the bytes of a table. A query for one service skips hundreds of others, so each is decoded on first use.
+struct StoredService<'a> {
+    values: [Option<&'a [u8]>; SERVICE_KEYS.len()],
+    decoded: OnceCell<Option<Service>>,
+}
+
+impl<'a> StoredService<'a> {
+    fn read(from: &mut ByteReader<'a>) -> Option<Self> {
+        let mut values = [None; SERVICE_KEYS.len()];
+        for value in &mut values {
+            if let Some(length) = from.varint32()?.checked_sub(1) {
+                *value = Some(from.take(length as usize)?);
+            }
         }
+        let decoded = OnceCell::new();
+        Some(Self { values, decoded })
     }
-    Some(service)
+
+    fn first(&self, positions: Range<usize>) -> &'a [u8] {
+        let mut values = self.values[positions].iter().flatten().copied();
+        values.find(|value| !value.is_empty()).unwrap_or_default()
+    }
+
+    /// `None` if a value is not UTF-8.
+    fn decoded(&self) -> Option<Service> {
+        let decode = || {
+            let mut service = Service::default();
+            for (text, value) in Arc::make_mut(&mut service.0).iter_mut().zip(self.values) {
+                if let Some(value) = value {
+                    *text = Some(decode_text(value)?);
+                }
+            }
+            Some(service)
+        };
+        self.decoded.get_or_init(decode).clone()
+    }
 }
 
 fn write_subject(subject: &Subject, out: &mut Vec<u8>) {
@@ -161,13 +200,13 @@ fn write_subject(subject: &Subject, out: &mut Vec<u8>) {
     }
 }
 
-fn read_subject<'a>(from: &mut ByteReader<'a>) -> Option<Subject<&'a str>> {
+fn read_subject<T>(from: &mut ByteReader<'_>, decode: impl Fn(&[u8]) -> Option<T>) -> Option<Subject<T>> {
     let flags = from.u8()?;
     Some(Subject {
         statement_id: from.varint()?,
-        text: read_text(from)?,
-        span_name: read_text(from)?,
-        operation: read_text(from)?,
+        text: decode(from.bytes()?)?,
+        span_name: decode(from.bytes()?)?,
+        operation: decode(from.bytes()?)?,
         origin: *ORIGINS.get(usize::from(flags >> 3))?,
         is_request: flags & 1 != 0,
         is_unlisted: flags & 2 != 0,
@@ -177,6 +216,10 @@ fn read_subject<'a>(from: &mut ByteReader<'a>) -> Option<Subject<&'a str>> {
 
 pub(crate) fn read_text<'a>(from: &mut ByteReader<'a>) -> Option<&'a str> {
     str::from_utf8(from.bytes()?).ok()
+}
+
+fn decode_text(bytes: &[u8]) -> Option<Text> {
+    str::from_utf8(bytes).ok().map(shared)
 }
 
 /// An empty text takes no allocation.
@@ -252,6 +295,9 @@ mod tests {
             prop_assert_eq!(Table::decode(&mut ByteReader::new(&bytes)), Some(table.clone()));
             let unnamed = Table::decode_where(&mut ByteReader::new(&bytes), |labels| labels.name.is_empty());
             prop_assert_eq!(unnamed, Some(table.regroup(|key| key.name.is_empty().then(|| key.clone()))));
+            let is_of_one_service = |labels: Labels<'_>| labels.service == b"c" && labels.environment == b"a" && labels.other != Some(b"d");
+            let of_one_service = Table::decode_where(&mut ByteReader::new(&bytes), is_of_one_service);
+            prop_assert_eq!(of_one_service, Some(table.regroup(|key| is_of_one_service(key.labels()).then(|| key.clone()))));
             *at.get_mut(&mut bytes) = byte;
             if let Some(mut damaged) = Table::decode(&mut ByteReader::new(&bytes)) {
                 damaged.add(table);

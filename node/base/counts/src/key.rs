@@ -1,6 +1,7 @@
 //! The labels of a series of counts.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
 use classifier::Peer;
@@ -12,6 +13,11 @@ use crate::Subject;
 use crate::definitions::{SERVICE_KEYS, is_incoming};
 
 pub type Text = Arc<str>;
+
+/// Positions in [`SERVICE_KEYS`]. The first of them that has a value counts.
+pub(crate) const NAME: Range<usize> = 0..1;
+const NAMESPACE: Range<usize> = 1..3;
+pub(crate) const ENVIRONMENT: Range<usize> = 3..5;
 
 /// A service in a namespace and an environment: the values of [`SERVICE_KEYS`]. Its methods give an empty text for an absent value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -41,15 +47,15 @@ impl Service {
     }
 
     pub fn name(&self) -> &str {
-        first(&self.0[..1])
+        first(&self.0[NAME])
     }
 
     pub fn namespace(&self) -> &str {
-        first(&self.0[1..3])
+        first(&self.0[NAMESPACE])
     }
 
     pub fn environment(&self) -> &str {
-        first(&self.0[3..5])
+        first(&self.0[ENVIRONMENT])
     }
 
     /// A table with one span of the service, on which a view's filter can run.
@@ -122,13 +128,29 @@ pub struct Key<S = Service, T = Text, U = Option<Arc<Subject>>> {
     pub subject: U,
 }
 
-/// The labels by which a plan selects keys. They can be judged before a key is built.
+/// The labels by which a plan selects keys. They are bytes, so that a decoder skips a series without building or validating its key.
 #[derive(Debug, Clone, Copy)]
 pub struct Labels<'a> {
-    pub service: &'a Service,
-    pub other: Option<&'a Service>,
-    pub name: &'a str,
-    pub detail: &'a str,
+    /// [`Service::name`].
+    pub service: &'a [u8],
+    /// [`Service::environment`].
+    pub environment: &'a [u8],
+    /// The name of [`Key::other`].
+    pub other: Option<&'a [u8]>,
+    pub name: &'a [u8],
+    pub detail: &'a [u8],
+}
+
+impl<'a> Labels<'a> {
+    pub(crate) fn new(service: &'a Service, other: Option<&'a Service>, name: &'a str, detail: &'a str) -> Self {
+        Self {
+            service: service.name().as_bytes(),
+            environment: service.environment().as_bytes(),
+            other: other.map(|other| other.name().as_bytes()),
+            name: name.as_bytes(),
+            detail: detail.as_bytes(),
+        }
+    }
 }
 
 impl Key {
@@ -156,12 +178,7 @@ impl Key {
     }
 
     pub fn labels(&self) -> Labels<'_> {
-        Labels {
-            service: &self.service,
-            other: self.other.as_ref(),
-            name: &self.name,
-            detail: &self.detail,
-        }
+        Labels::new(&self.service, self.other.as_ref(), &self.name, &self.detail)
     }
 
     /// The memory of its subject, whose texts may be long.

@@ -211,20 +211,20 @@ impl Plan {
 
     /// Whether the plan counts the series with these labels.
     pub fn selects(&self, breakdown: Breakdown, labels: Labels<'_>) -> bool {
-        let is_own = |service: &Service| self.service.as_deref() == Some(service.name());
-        let is_peer = |name: &str| self.peers.iter().flatten().any(|peer| peer == name);
+        let is_own = |service: &[u8]| self.service.as_ref().is_some_and(|own| own.as_bytes() == service);
+        let is_peer = |name: &[u8]| self.peers.iter().flatten().any(|peer| peer.as_bytes() == name);
         let has_peer = || self.peers.is_none() || is_peer(labels.name) || is_peer(labels.detail);
         let is_chosen = match breakdown {
             Breakdown::Calls => {
                 has_peer()
                     || is_own(labels.service)
-                    || labels.other.is_some_and(|other| is_own(other) || is_peer(other.name()))
+                    || labels.other.is_some_and(|other| is_own(other) || is_peer(other))
             }
             _ => (self.service.is_none() || is_own(labels.service)) && has_peer(),
         };
-        let is_in = |wanted: &String| match labels.service.environment() {
-            "" if breakdown == Breakdown::Calls => true,
-            environment => environment == wanted,
+        let is_in = |wanted: &String| match labels.environment {
+            b"" if breakdown == Breakdown::Calls => true,
+            environment => environment == wanted.as_bytes(),
         };
         is_chosen && self.environment.as_ref().is_none_or(is_in)
     }

@@ -73,6 +73,7 @@ mod revision;
 mod sampling_rates;
 mod saved_work;
 mod scanners;
+mod shared_answers;
 mod shown_and_found;
 mod sign_in;
 mod single_node;

@@ -21,6 +21,7 @@ mod queries;
 pub(super) mod query_log;
 mod query_queue;
 mod requester;
+pub(super) mod shared_answers;
 mod topmost;
 mod verdicts;
 
@@ -30,13 +31,11 @@ use arc_swap::ArcSwap;
 use model::Clock;
 use settings::{LimitSettings, NodeSettings};
 
-use crate::api::params::Params;
 use crate::readiness::Readiness;
 use access::Access;
 use access::tenant::Tenancy;
 use backend::admin::AdminService;
-use backend::api_error::ApiError;
-use backend::querier::{ChangesAnswer, Querier};
+use backend::querier::Querier;
 use context::NodeContext;
 use context::redactors::Redactors;
 use context::span_counters::SpanCounters;
@@ -64,7 +63,7 @@ pub struct Api {
     pub(crate) queue: query_queue::QueryQueue,
     forwarded_queue: query_queue::QueryQueue,
     pub(crate) remote_clients: Arc<remote_clusters::Clients>,
-    pub(super) analyses: coalescer::Coalescer<AnalysisKey, Result<ChangesAnswer, ApiError>>,
+    shared_answers: shared_answers::SharedAnswers,
     pub(super) span_counters: Arc<SpanCounters>,
     /// `None` without a node behind the port, as in tests.
     pub(crate) admin: Option<Arc<dyn AdminService>>,
@@ -105,7 +104,7 @@ impl Api {
             file_pool: cpu.with_own_limit(1),
             encoding_pool: cpu.with_own_limit(half),
             cpu,
-            analyses: coalescer::Coalescer::default(),
+            shared_answers: coalescer::Coalescer::default(),
             queue: queue(context.metrics.queries_waiting_for_node.clone()),
             forwarded_queue: queue(Default::default()),
             remote_clients: Arc::default(),
@@ -114,13 +113,4 @@ impl Api {
             file_turn: Arc::new(tokio::sync::Semaphore::new(1)),
         }
     }
-}
-
-/// All that an analysis of changes depends on. Every reader of a screen asks for the same one.
-#[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct AnalysisKey {
-    pub(super) tenants: backend::querier::Tenants,
-    pub(super) view: Option<String>,
-    pub(super) consistency: backend::querier::Consistency,
-    pub(super) params: Params,
 }

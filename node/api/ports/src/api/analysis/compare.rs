@@ -13,12 +13,13 @@ use serde_json::json;
 
 use crate::api::answer::{EncodedAnswer, plain};
 use crate::api::params::{CompareParams, Params, parse_canary_metric, parse_changes, parse_compare, refuse};
+use crate::api::run::Api;
 use crate::api::run::caller::Caller;
 use crate::api::run::execution::Timeout;
 use crate::api::run::query_log::Asked;
-use crate::api::run::{AnalysisKey, Api};
+use crate::api::run::shared_answers::SharedAnswer;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{ChangesQuery, CompareAnswer, CompareQuery, Compared, budget_limits};
+use backend::querier::{ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, Compared, ScanStats, budget_limits};
 
 /// Flagger tests a provider of the type `prometheus` with this query.
 const ONLINE_QUERY: &str = "vector(1)";
@@ -97,27 +98,18 @@ impl Api {
     pub(crate) async fn changes(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
         let (asked, _) = self.changes_query(&caller, params)?;
-        let key = AnalysisKey {
-            tenants: caller.tenants.clone(),
-            view: caller.view.as_ref().map(|view| view.cache_key()),
-            consistency: caller.consistency,
-            params: params.clone(),
-        };
         let analysing = self.with_permit(&caller, async {
-            // A window that ends now must also end after the arrival of the requests that share the answer.
-            let (_, query) = self.changes_query::<()>(&caller, params)?;
-            self.querier.changes(query).await
+            let (_, query) = self.changes_query(&caller, params)?;
+            let changes = self.querier.changes(query).await?;
+            Ok(SharedAnswer::new(json(&changes)?, ScanStats::default()))
         });
-        let running = self.analyses.run(key, analysing);
-        json(
-            &match self.run_logged(&caller, Timeout::Metrics, asked, running).await {
-                Err(error) if error.kind == Kind::Unavailable => incomplete(&error).into(),
-                other => other?,
-            },
-        )
+        match self.run_shared(&caller, params, asked, analysing).await {
+            Err(error) if error.kind == Kind::Unavailable => json(&ChangesAnswer::from(incomplete(&error))),
+            other => other,
+        }
     }
 
-    fn changes_query<T>(&self, caller: &Caller, params: &Params) -> Result<(Asked<T>, ChangesQuery), ApiError> {
+    fn changes_query(&self, caller: &Caller, params: &Params) -> Result<(Asked<SharedAnswer>, ChangesQuery), ApiError> {
         let (question, thresholds) = parse_changes(params, &self.rules(caller))?;
         let window = question.start_unix_nanos.map(|start_unix_nanos| TimeRange {
             start_unix_nanos,

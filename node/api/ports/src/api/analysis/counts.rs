@@ -23,8 +23,8 @@ use crate::api::answer::{EncodedAnswer, partial};
 use crate::api::params::{Counted, CountsParams, Params, parse_counts};
 use crate::api::run::Api;
 use crate::api::run::caller::Caller;
-use crate::api::run::execution::Timeout;
 use crate::api::run::query_log::Asked;
+use crate::api::run::shared_answers::SharedAnswer;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{CountsAnswer, CountsQuery, budget_limits};
 
@@ -37,20 +37,25 @@ struct Counting {
 impl Api {
     pub(crate) async fn counts(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller_of_clusters(headers)?;
-        let rules = self.rules(&caller);
-        let now = rules.now_unix_nanos;
-        let params = parse_counts(params, &rules)?;
-        let plan = &params.counted.plan;
-        let text = params.filter.as_ref().map(|filter| filter.text().to_owned());
+        let parsed = parse_counts(params, &self.rules(&caller))?;
+        let plan = &parsed.counted.plan;
+        let text = parsed.filter.as_ref().map(|filter| filter.text().to_owned());
         let asked = Asked::new(
             "counts",
             text.or(plan.service.clone()),
             Some(query::counting::window(plan)),
         );
-        let asked = asked.with_stats(|counting: &mut Counting| &mut counting.answer.stats);
-        let running = Box::pin(self.count_rows(&caller, &params));
-        let counting = self.run_queued(&caller, Timeout::Metrics, asked, running).await?;
-        off_runtime(move || encode(&counting, &params, now)).await
+        let answering = async {
+            let rules = self.rules(&caller);
+            let now = rules.now_unix_nanos;
+            let parsed = parse_counts(params, &rules)?;
+            let running = Box::pin(self.count_rows(&caller, &parsed));
+            let mut counting = self.with_permit(&caller, running).await?;
+            let stats = caller.hide_cost(&mut counting.answer.stats);
+            off_runtime(move || SharedAnswer::new(encode(&counting, &parsed, now), stats)).await
+        };
+        self.run_shared(&caller, params, asked.with_stats(SharedAnswer::stats), answering)
+            .await
     }
 
     async fn count_rows(&self, caller: &Caller, params: &CountsParams) -> Result<Counting, ApiError> {

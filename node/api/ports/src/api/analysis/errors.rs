@@ -18,6 +18,7 @@ use crate::api::run::caller::Caller;
 use crate::api::run::execution::Timeout;
 use crate::api::run::partial::Mark;
 use crate::api::run::query_log::Asked;
+use crate::api::run::shared_answers::SharedAnswer;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::CountsAnswer;
 
@@ -35,20 +36,29 @@ struct Tables {
 impl Api {
     pub(crate) async fn errors(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller_of_clusters(headers)?;
+        let counted = parse_errors(params, &self.rules(&caller))?.counted;
+        let asked = described(&counted).with_stats(SharedAnswer::stats);
+        self.run_shared(&caller, params, asked, self.list_errors(&caller, params))
+            .await
+    }
+
+    async fn list_errors(&self, caller: &Caller, params: &Params) -> Result<SharedAnswer, ApiError> {
         let ErrorsParams {
             counted,
             selection,
             statuses,
             text,
-        } = parse_errors(params, &self.rules(&caller))?;
-        let tables = self.error_tables(&caller, counted).await?;
+        } = parse_errors(params, &self.rules(caller))?;
+        let counting = Box::pin(self.error_tables(caller, counted));
+        let mut tables = self.with_permit(caller, counting).await?;
+        let stats = caller.hide_cost(&mut tables.window.stats);
         let selection = selection.unwrap_or(Selection::OriginInTrace);
         off_runtime(move || {
             let limit = tables.counted.limit;
             let listing = tables.read(|window, history| {
                 error_groups::list(window, history, &selection, &statuses, text.as_deref(), limit)
             });
-            tables.encode(&listing)
+            Ok(SharedAnswer::new(tables.encode(&listing)?, stats))
         })
         .await?
     }
@@ -64,7 +74,9 @@ impl Api {
         let ErrorsParams { counted, selection, .. } = parse_errors(params, &self.rules(&caller))?;
         let narrowest_first = || vec![Selection::OriginInTrace, Selection::OriginInService, Selection::Any];
         let selections = selection.map_or_else(narrowest_first, |selection| vec![selection]);
-        let tables = self.error_tables(&caller, counted).await?;
+        let asked = described(&counted).with_stats(|tables: &mut Tables| &mut tables.window.stats);
+        let counting = Box::pin(self.error_tables(&caller, counted));
+        let tables = self.run_queued(&caller, Timeout::Metrics, asked, counting).await?;
         let finding = off_runtime(move || {
             let group = tables.read(|window, history| error_groups::find(window, history, &selections, id));
             (group, tables)
@@ -80,21 +92,15 @@ impl Api {
     async fn error_tables(&self, caller: &Caller, counted: Counted) -> Result<Tables, ApiError> {
         let now_unix_nanos = self.clock.unix_nanos();
         let plan = &counted.plan;
-        let asked = Asked::new("errors", plan.service.clone(), Some(query::counting::window(plan)));
-        let asked = asked.with_stats(|tables: &mut Tables| &mut tables.window.stats);
-        let counting = async {
-            let window = self.count_covering(caller, plan.clone(), counted.steps, None).await?;
-            // The history comes second, so that it has every error of the window.
-            let history = self.count_plan(caller, History::plan(plan), None).await;
-            Ok(Tables {
-                counted: counted.clone(),
-                now_unix_nanos,
-                window,
-                history,
-            })
-        };
-        self.run_queued(caller, Timeout::Metrics, asked, Box::pin(counting))
-            .await
+        let window = self.count_covering(caller, plan.clone(), counted.steps, None).await?;
+        // The history comes second, so that it has every error of the window.
+        let history = self.count_plan(caller, History::plan(plan), None).await;
+        Ok(Tables {
+            counted,
+            now_unix_nanos,
+            window,
+            history,
+        })
     }
 
     /// The exception of the newest example that can be read and has one.
@@ -123,6 +129,11 @@ impl Api {
         }
         None
     }
+}
+
+fn described<T>(counted: &Counted) -> Asked<T> {
+    let plan = &counted.plan;
+    Asked::new("errors", plan.service.clone(), Some(query::counting::window(plan)))
 }
 
 impl Tables {

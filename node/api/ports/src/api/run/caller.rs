@@ -15,7 +15,7 @@ use crate::api::params::{Rules, price_list, suggestion_filter};
 use access::view::{GrantView, canonical_filter};
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
-use backend::querier::{Consistency, OptionalView, Tenants};
+use backend::querier::{Consistency, OptionalView, ScanStats, Tenants};
 use context::redactors::{Purpose, rewrite};
 use query::view::View;
 use redaction::Redactor;
@@ -50,6 +50,15 @@ impl Caller {
     /// Whether the caller has a view that leaves out spans, and not only attributes.
     pub(super) fn lacks_spans(&self) -> bool {
         self.view.as_ref().is_some_and(|view| !view.has_all_spans())
+    }
+
+    /// Hides the cost in `stats` if the caller has a view. Returns the unedited statistics, for the query log.
+    pub(crate) fn hide_cost(&self, stats: &mut ScanStats) -> ScanStats {
+        let unedited = stats.clone();
+        if self.view.is_some() {
+            stats.hide_cost();
+        }
+        unedited
     }
 
     /// Has a stream's previews edited, if the caller has a view.

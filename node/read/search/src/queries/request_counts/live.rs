@@ -30,6 +30,8 @@ struct LiveCounter {
     counter: Counter,
     /// By the table's ordinals: the rows of each trace that were counted.
     trace_rows: Vec<u32>,
+    /// The sum of `trace_rows`. `None` before the first update, and after one that failed.
+    rows: Option<usize>,
     charge: Reservation,
 }
 
@@ -50,6 +52,7 @@ pub(super) fn tables(
     let live = attached.get_or_insert_with(|| LiveCounter {
         counter: new_counter(rules),
         trace_rows: Vec::new(),
+        rows: None,
         charge: caches.reserve(Kind::LiveCounter),
     });
     let expected_bytes = live.heap_bytes().max(table.extent().rows * ROW_BYTES);
@@ -80,12 +83,14 @@ impl LiveCounter {
     }
 
     fn update(&mut self, table: Prefix<'_>, budget: &Budget) -> query::Result<()> {
+        // A live table only grows, so two prefixes of one length are equal.
+        if self.rows == Some(table.extent().rows) {
+            return Ok(());
+        }
+        self.rows = None;
         let mut trace_rows = vec![0; table.traces().len()];
         for trace in table.trace() {
             trace_rows[*trace as usize] += 1;
-        }
-        if trace_rows == self.trace_rows {
-            return Ok(());
         }
         let is_changed = |trace: usize| self.trace_rows.get(trace) != Some(&trace_rows[trace]);
         let changed = Vec::from_iter((0..trace_rows.len()).filter(|trace| is_changed(*trace)));
@@ -106,6 +111,7 @@ impl LiveCounter {
         }
         self.counter.shrink_to_fit();
         self.trace_rows = trace_rows;
+        self.rows = Some(table.extent().rows);
         Ok(())
     }
 
