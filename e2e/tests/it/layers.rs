@@ -1,438 +1,29 @@
 //! Crates, and the modules of a large crate, import each other in one direction.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::tidy::{crate_dependencies, relative_path, rust_files, workspace};
+use crate::tidy::{crate_dependencies, crate_folders, relative_path, rust_files, workspace};
 
-/// The exact direct dependencies between workspace crates, without dev-dependencies. Every new crate needs an entry.
-const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    // Bugs that the simulation switches on; compiled out of everything else.
-    ("vivace-seeded-bugs", &[]),
-    ("vivace-workspace-hack", &[]),
-    ("vivace-codegen", &[]),
-    ("vivace-model", &["conventions"]),
-    ("vivace-settings", &["conventions"]),
-    ("vivace-boxed", &[]),
-    ("vivace-quoting", &[]),
-    ("vivace-self-tracing", &[]),
-    ("vivace-admin-protocol", &["settings", "usage"]),
-    // The usage report, which the operator reads too.
-    ("vivace-usage", &["quoting"]),
-    ("vivace-wire", &["model"]),
-    // The WAL is independent of spans.
-    ("vivace-wal", &["seeded-bugs"]),
-    // `block` and `query` are independent of each other; `search` combines them.
+/// The folders of the node's crates, lowest first. A crate may depend on the crates of its own folder and of earlier ones.
+const CRATE_LAYERS: &[&str] = &[
+    "node/base",
+    "node/store",
+    "node/read",
+    "node/ingest",
+    "node/service",
+    "node/cluster",
+    "node/api",
+    "node/cli",
+    "node/server",
+    "node/testing",
+];
+
+/// The exact dependencies of the workspace's crates outside `node/`.
+const OUTSIDE_NODE: &[(&str, &[&str])] = &[
+    ("crds", &[]),
     (
-        "vivace-block",
-        &["classifier", "conventions", "counts", "model", "seeded-bugs"],
-    ),
-    (
-        "vivace-query",
-        &["classifier", "conventions", "counts", "fingerprint", "model"],
-    ),
-    ("vivace-redaction", &["model", "query", "settings"]),
-    ("vivace-sampling", &["model", "settings"]),
-    // Protocols of other tracing systems: pure, without settings or storage.
-    ("vivace-compat", &["model", "query", "wire"]),
-    ("vivace-conventions", &[]),
-    ("vivace-fingerprint", &["conventions"]),
-    ("vivace-classifier", &["conventions", "fingerprint", "model"]),
-    ("vivace-counts", &["classifier", "conventions", "fingerprint", "model"]),
-    ("vivace-span-metrics", &["conventions", "model", "settings"]),
-    ("vivace-catalog", &["model", "seeded-bugs"]),
-    // Storage is independent of queries.
-    (
-        "vivace-shard",
-        &[
-            "block",
-            "boxed",
-            "catalog",
-            "counts",
-            "model",
-            "seeded-bugs",
-            "self-tracing",
-            "settings",
-            "usage",
-            "wire",
-        ],
-    ),
-    (
-        "vivace-search",
-        &[
-            "api-error",
-            "block",
-            "boxed",
-            "catalog",
-            "comparison",
-            "counts",
-            "model",
-            "query",
-            "seeded-bugs",
-            "self-tracing",
-            "shard",
-            "summaries",
-            "surveys",
-        ],
-    ),
-    ("vivace-tempo-config", &["settings"]),
-    // A client of nodes and of other tracing systems.
-    (
-        "vivace-migrate",
-        &[
-            "admin-protocol",
-            "block",
-            "boxed",
-            "catalog",
-            "compat",
-            "model",
-            "quoting",
-            "shard",
-            "wire",
-        ],
-    ),
-    (
-        "vivace-incidents",
-        &[
-            "boxed",
-            "comparison",
-            "conventions",
-            "counts",
-            "error-groups",
-            "fingerprint",
-            "model",
-            "object-store-client",
-            "process",
-            "quoting",
-            "root-causes",
-            "settings",
-            "shard",
-            "wire",
-        ],
-    ),
-    (
-        "vivace-error-groups",
-        &["comparison", "conventions", "counts", "fingerprint", "model", "query"],
-    ),
-    ("vivace-summaries", &["block", "catalog", "counts", "model", "query"]),
-    (
-        "vivace-comparison",
-        &["classifier", "conventions", "counts", "fingerprint", "model", "query"],
-    ),
-    ("vivace-rollouts", &["comparison", "query"]),
-    (
-        "vivace-root-causes",
-        &["comparison", "conventions", "counts", "model", "query"],
-    ),
-    (
-        "vivace-surveys",
-        &["classifier", "comparison", "conventions", "model", "query"],
-    ),
-    (
-        "vivace-lifecycle",
-        &[
-            "block",
-            "boxed",
-            "catalog",
-            "model",
-            "query",
-            "search",
-            "seeded-bugs",
-            "settings",
-            "shard",
-        ],
-    ),
-    // Raft replicates the catalog and is independent of storage.
-    ("vivace-consensus", &["boxed", "catalog", "model", "seeded-bugs", "wal"]),
-    ("vivace-api-error", &["compat", "query", "settings", "wire"]),
-    (
-        "vivace-backend",
-        &[
-            "admin-protocol",
-            "api-error",
-            "comparison",
-            "counts",
-            "incidents",
-            "lifecycle",
-            "model",
-            "query",
-            "rollouts",
-            "root-causes",
-            "search",
-            "settings",
-            "surveys",
-            "usage",
-        ],
-    ),
-    (
-        "vivace-process",
-        &["admin-protocol", "api-error", "model", "query", "settings"],
-    ),
-    (
-        "vivace-telemetry",
-        &["admin-protocol", "api-error", "catalog", "model", "settings", "usage"],
-    ),
-    (
-        "vivace-net",
-        &[
-            "api-error",
-            "compat",
-            "model",
-            "process",
-            "settings",
-            "telemetry",
-            "wire",
-        ],
-    ),
-    (
-        "vivace-access",
-        &[
-            "api-error",
-            "compat",
-            "model",
-            "net",
-            "process",
-            "query",
-            "settings",
-            "telemetry",
-        ],
-    ),
-    (
-        "vivace-object-store-client",
-        &[
-            "admin-protocol",
-            "block",
-            "boxed",
-            "process",
-            "settings",
-            "shard",
-            "telemetry",
-        ],
-    ),
-    (
-        "vivace-peer",
-        &[
-            "admin-protocol",
-            "backend",
-            "boxed",
-            "catalog",
-            "consensus",
-            "model",
-            "net",
-            "process",
-            "query",
-            "self-tracing",
-            "settings",
-            "telemetry",
-            "usage",
-            "wire",
-        ],
-    ),
-    (
-        "vivace-context",
-        &[
-            "classifier",
-            "access",
-            "admin-protocol",
-            "backend",
-            "catalog",
-            "lifecycle",
-            "model",
-            "process",
-            "query",
-            "redaction",
-            "sampling",
-            "search",
-            "settings",
-            "shard",
-            "span-metrics",
-            "telemetry",
-            "usage",
-        ],
-    ),
-    (
-        "vivace-remote-write",
-        &[
-            "access",
-            "admin-protocol",
-            "boxed",
-            "context",
-            "model",
-            "object-store-client",
-            "process",
-            "settings",
-            "span-metrics",
-            "telemetry",
-            "wire",
-        ],
-    ),
-    (
-        "vivace-remote-clusters",
-        &[
-            "admin-protocol",
-            "backend",
-            "context",
-            "counts",
-            "incidents",
-            "model",
-            "process",
-            "query",
-            "search",
-            "settings",
-            "telemetry",
-            "wire",
-        ],
-    ),
-    // The ports and the node are independent of each other.
-    (
-        "vivace-ports",
-        &[
-            "access",
-            "admin-protocol",
-            "backend",
-            "comparison",
-            "compat",
-            "context",
-            "conventions",
-            "counts",
-            "error-groups",
-            "incidents",
-            "migrate",
-            "model",
-            "net",
-            "peer",
-            "process",
-            "query",
-            "quoting",
-            "redaction",
-            "remote-clusters",
-            "rollouts",
-            "root-causes",
-            "sampling",
-            "self-tracing",
-            "settings",
-            "span-metrics",
-            "surveys",
-            "telemetry",
-            "ui",
-            "usage",
-            "wire",
-        ],
-    ),
-    (
-        "vivace-datastore",
-        &[
-            "admin-protocol",
-            "backend",
-            "block",
-            "boxed",
-            "catalog",
-            "comparison",
-            "consensus",
-            "context",
-            "counts",
-            "error-groups",
-            "incidents",
-            "lifecycle",
-            "model",
-            "net",
-            "object-store-client",
-            "peer",
-            "process",
-            "query",
-            "remote-write",
-            "rollouts",
-            "root-causes",
-            "sampling",
-            "search",
-            "seeded-bugs",
-            "self-tracing",
-            "settings",
-            "shard",
-            "surveys",
-            "telemetry",
-            "usage",
-            "wal",
-            "wire",
-        ],
-    ),
-    (
-        "vivace-commands",
-        &[
-            "access",
-            "admin-protocol",
-            "boxed",
-            "comparison",
-            "consensus",
-            "context",
-            "conventions",
-            "datastore",
-            "error-groups",
-            "incidents",
-            "migrate",
-            "model",
-            "net",
-            "object-store-client",
-            "process",
-            "query",
-            "quoting",
-            "redaction",
-            "root-causes",
-            "settings",
-            "shard",
-            "surveys",
-            "telemetry",
-            "tempo-config",
-            "traffic",
-            "usage",
-            "wal",
-            "wire",
-        ],
-    ),
-    // Holds the revision, so nothing depends on it: each commit would recompile that crate too.
-    (
-        "vivace-server",
-        &[
-            "access",
-            "commands",
-            "context",
-            "datastore",
-            "object-store-client",
-            "ports",
-            "process",
-            "self-tracing",
-            "settings",
-            "telemetry",
-        ],
-    ),
-    (
-        "vivace-sim",
-        &[
-            "access",
-            "backend",
-            "catalog",
-            "consensus",
-            "context",
-            "counts",
-            "datastore",
-            "model",
-            "object-store-client",
-            "oracle",
-            "peer",
-            "process",
-            "query",
-            "seeded-bugs",
-            "settings",
-            "shard",
-            "wal",
-        ],
-    ),
-    // The web UI: static files only.
-    ("vivace-ui", &[]),
-    ("vivace-traffic", &["model"]),
-    ("vivace-crds", &[]),
-    (
-        "vivace-operator",
+        "operator",
         &[
             "admin-protocol",
             "conventions",
@@ -445,15 +36,29 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "usage",
         ],
     ),
-    ("vivace-image", &[]),
+    ("image", &[]),
     // The oracle judges the product, so the two share no code.
-    ("vivace-oracle", &[]),
+    ("oracle", &[]),
     // The end-to-end tests run binaries only, some of them as containers.
-    ("vivace-e2e", &["image"]),
+    ("e2e", &["image"]),
+];
+
+/// A crate, and those that it must not reach although the layers would allow it.
+const INDEPENDENT: &[(&str, &[&str])] = &[
+    ("wal", &["model"]),
+    // `search` combines the two.
+    ("query", &["block"]),
+    // Raft replicates the catalog, and knows nothing of blocks.
+    ("consensus", &["block"]),
+    ("peer", &["backend"]),
+    // `backend` connects the two.
+    ("ports", &["datastore"]),
+    // The server holds the revision, so each commit would recompile a crate that depends on it.
+    ("sim", &["server"]),
 ];
 
 /// A folder, its module's path, and the modules in it. Each may import only those before it.
-const LAYERS: &[(&str, &str, &[&str])] = &[
+const MODULE_LAYERS: &[(&str, &str, &[&str])] = &[
     (
         "node/store/shard/src",
         "crate",
@@ -492,6 +97,99 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
             "server",
         ],
     ),
+    (
+        "node/read/search/src",
+        "crate",
+        &[
+            "error",
+            "stats",
+            "lookup",
+            "piece",
+            "fair_scheduler",
+            "distributed",
+            "caches",
+            "chunk",
+            "snapshot",
+            "context",
+            "trace",
+            "plan",
+            "execute",
+            "corrections",
+            "queries",
+            "workers",
+            "fuzzing",
+        ],
+    ),
+    (
+        "node/cluster/datastore/src",
+        "crate",
+        &[
+            "error",
+            "background",
+            "platform",
+            "saved",
+            "membership",
+            "proposals",
+            "storage",
+            "write",
+            "read",
+            "scanner",
+            "memory_gauges",
+            "retention_rules",
+            "sampling",
+            "orderly_stop",
+            "admin_api",
+            "joining",
+        ],
+    ),
+    (
+        "node/read/root_causes/src",
+        "crate",
+        &[
+            "constants",
+            "question",
+            "peers",
+            "onset",
+            "history",
+            "unfinished",
+            "chart",
+            "anomaly",
+            "disturbance",
+            "search_filter",
+            "repeats",
+            "answer",
+            "releases",
+            "observed",
+            "examples",
+            "traffic",
+            "pending",
+            "silence",
+            "impact",
+            "absence",
+            "fallout",
+            "causes",
+            "wording",
+            "report",
+            "comparing",
+            "environments",
+            "sampling",
+            "lags",
+            "attribution",
+            "ranking",
+            "grouping",
+            "rollouts",
+            "seasonality",
+            "gaps",
+            "drops",
+            "missing_spans",
+            "diagnosis",
+            "detection",
+            "incident",
+            "all_clear",
+            "watch",
+            "inquiry",
+        ],
+    ),
 ];
 
 /// The lines of a file that are neither comments nor tests.
@@ -511,11 +209,39 @@ fn product_code(path: &Path) -> Vec<String> {
         .collect()
 }
 
+/// The first names of the paths in `code` that begin with `prefix`, such as `a` and `c` of `crate::{a::b, c}`.
+fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
+    let is_name = |c: char| c.is_alphanumeric() || c == '_';
+    let mut names = Vec::new();
+    for (at, _) in code
+        .match_indices(prefix)
+        .filter(|(at, _)| !code[..*at].ends_with("::"))
+    {
+        let path = &code[at + prefix.len()..];
+        let mut starts = vec![0];
+        let mut depth = 0;
+        for (at, c) in path.char_indices().take_while(|_| path.starts_with('{')) {
+            depth += i32::from(c == '{') - i32::from(c == '}');
+            match (depth, c) {
+                (0, _) => break,
+                (1, '{' | ',') => starts.push(at + 1),
+                _ => {}
+            }
+        }
+        names.extend(
+            starts
+                .iter()
+                .filter_map(|at| path[*at..].trim_start().split(|c| !is_name(c)).next()),
+        );
+    }
+    names
+}
+
 #[test]
 fn no_module_imports_a_later_layer() {
     let files = rust_files();
     let mut problems = Vec::new();
-    for (folder, parent, layers) in LAYERS {
+    for (folder, parent, layers) in MODULE_LAYERS {
         let folder = workspace().join(folder);
         assert!(folder.is_dir(), "{folder:?}");
         for path in files
@@ -527,17 +253,11 @@ fn no_module_imports_a_later_layer() {
                 problems.push(format!("{} is in no layer", relative_path(path)));
                 continue;
             };
-            for line in product_code(path) {
-                for (_, imported) in line
-                    .match_indices(&format!("{parent}::"))
-                    .map(|(at, name)| line.split_at(at + name.len()))
-                {
-                    let mut names = imported.split(|c: char| !c.is_alphanumeric() && c != '_');
-                    let count = if imported.starts_with('{') { usize::MAX } else { 1 };
-                    if names.by_ref().take(count).any(|name| layers[own + 1..].contains(&name)) {
-                        problems.push(format!("{}: {}", relative_path(path), line.trim()));
-                    }
-                }
+            let code = product_code(path).join("\n");
+            for prefix in [format!("{parent}::"), "super::".repeat(within.iter().count())] {
+                let names = names_after(&code, &prefix).into_iter();
+                let later = names.filter(|name| layers[own + 1..].contains(name));
+                problems.extend(later.map(|name| format!("{} imports {name}", relative_path(path))));
             }
         }
     }
@@ -545,21 +265,51 @@ fn no_module_imports_a_later_layer() {
 }
 
 #[test]
-fn crate_dependencies_match_the_allowed_list() {
+fn no_crate_depends_on_a_higher_layer() {
+    let folders = crate_folders();
+    let layer_of = |name: &String| CRATE_LAYERS.iter().position(|layer| folders[name].starts_with(layer));
     let mut problems = Vec::new();
     for (name, needs) in crate_dependencies() {
-        let Some((_, allowed)) = ALLOWED_DEPENDENCIES.iter().find(|(known, _)| *known == name) else {
-            problems.push(format!("{name} has no entry in ALLOWED_DEPENDENCIES"));
+        let Some(own) = layer_of(&name) else {
+            let listed = OUTSIDE_NODE.iter().find(|(short, _)| package(short) == name);
+            let allowed = listed.map(|(_, allowed)| BTreeSet::from_iter(allowed.iter().copied().map(package)));
+            if allowed.as_ref() != Some(&needs) {
+                problems.push(format!("{name} depends on {needs:?}, but OUTSIDE_NODE has {allowed:?}"));
+            }
             continue;
         };
-        let allowed: BTreeSet<String> = allowed.iter().map(|short| format!("vivace-{short}")).collect();
-        let new = needs.difference(&allowed);
-        problems.extend(new.map(|need| format!("{name} must not depend on {need}")));
-        let unused = allowed.difference(&needs);
-        problems.extend(
-            unused
-                .map(|need| format!("{name} does not depend on {need} any more: remove it from ALLOWED_DEPENDENCIES")),
-        );
+        let is_for_tests = CRATE_LAYERS[own] == "node/testing";
+        let is_higher = |need: &&String| layer_of(need).map_or(!is_for_tests, |layer| layer > own);
+        let higher = needs.iter().filter(is_higher);
+        problems.extend(higher.map(|need| format!("{name} must not depend on {need}, which is in a higher layer")));
     }
     assert!(problems.is_empty(), "{problems:#?}");
+}
+
+#[test]
+fn independent_crates_do_not_reach_each_other() {
+    let dependencies = crate_dependencies();
+    for (short, others) in INDEPENDENT {
+        for other in others.iter().copied().map(package) {
+            assert!(dependencies.contains_key(&other), "there is no crate {other}");
+            assert!(
+                !reaches(&dependencies, &package(short), &other),
+                "{short} must not depend on {other}"
+            );
+        }
+    }
+}
+
+fn package(short: &str) -> String {
+    format!("vivace-{short}")
+}
+
+fn reaches(dependencies: &BTreeMap<String, BTreeSet<String>>, from: &str, to: &str) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut unvisited = vec![from];
+    while let Some(name) = unvisited.pop() {
+        let needs = dependencies[name].iter().map(String::as_str);
+        unvisited.extend(needs.filter(|need| seen.insert(*need)));
+    }
+    seen.contains(to)
 }

@@ -75,14 +75,7 @@ pub(crate) fn relative_path(path: &Path) -> String {
 
 /// The direct workspace dependencies of each workspace crate, without dev-dependencies.
 pub(crate) fn crate_dependencies() -> BTreeMap<String, BTreeSet<String>> {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let output = Command::new(cargo)
-        .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
-        .current_dir(workspace())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let metadata = cargo_metadata();
     let packages = metadata["packages"].as_array().unwrap();
     let names: BTreeSet<&str> = packages.iter().filter_map(|package| package["name"].as_str()).collect();
     let needs = |package: &Value| {
@@ -97,6 +90,32 @@ pub(crate) fn crate_dependencies() -> BTreeMap<String, BTreeSet<String>> {
         .iter()
         .map(|package| (package["name"].as_str().unwrap().to_owned(), needs(package)))
         .collect()
+}
+
+/// The folder of each crate, relative to the workspace.
+pub(crate) fn crate_folders() -> BTreeMap<String, PathBuf> {
+    let folder_of = |package: &Value| {
+        let manifest = Path::new(package["manifest_path"].as_str().unwrap());
+        let folder = relative_path(manifest.parent().unwrap());
+        (package["name"].as_str().unwrap().to_owned(), folder.into())
+    };
+    cargo_metadata()["packages"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(folder_of)
+        .collect()
+}
+
+fn cargo_metadata() -> Value {
+    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
+    let output = Command::new(cargo)
+        .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
+        .current_dir(workspace())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// The output of `cargo tree` with dev-dependencies, a crate on each line. It may download crates that no build has needed.

@@ -23,7 +23,7 @@ use crate::objects::Rebuild;
 use crate::observe::state::{Observed, ObservedClaim};
 
 /// The advice in a node's error when the bucket belongs to a cluster that it cannot find
-/// (`datastore::membership::bootstrap_mode`).
+/// (`datastore::joining::bootstrap_mode`).
 const REBUILD_ADVICE: &str = "vivace catalog rebuild";
 
 /// The advice in a node's error when the catalog checkpoint in the bucket is unusable.

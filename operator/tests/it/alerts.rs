@@ -183,12 +183,12 @@ fn every_queried_metric_exists() {
     // The nodes' registry prefixes every name with "vivace_", and adds a suffix to some.
     let mut node = String::new();
     for part in [
-        "api/access",
-        "cluster/context",
+        "service/access",
+        "service/context",
         "cluster/datastore",
         "base/net",
         "api/ports",
-        "ingest/remote_write",
+        "cluster/remote_write",
         "base/telemetry",
     ] {
         sources(&repository(&format!("node/{part}/src")), &mut node);

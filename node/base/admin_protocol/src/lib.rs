@@ -59,3 +59,13 @@ pub fn limits_hash(limits: &LimitSettings) -> String {
     };
     format!("{:016x}", twox_hash::XxHash3_64::oneshot(settings.to_yaml().as_bytes()))
 }
+
+/// The figures of a member that only it can measure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskUsage {
+    pub wal_bytes: u64,
+    /// Blocks that wait for their upload.
+    pub uploads: u32,
+    /// Of zero bytes if it cannot be measured.
+    pub volume: Volume,
+}

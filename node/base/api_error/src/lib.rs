@@ -1,9 +1,8 @@
 //! The API's error type: classified by the client's next step, and mapped to HTTP and gRPC status codes.
 //!
 //! Owns [`ApiError`] and [`Kind`]. Status codes, gRPC codes, metric labels and whether a client may retry are derived
-//! from [`Kind`] here and nowhere else; every crate's own `Kind` is turned into this one at the edge of the server.
+//! from [`Kind`] here and nowhere else; each crate above converts its own errors to this type.
 
-mod conversions;
 mod partial_success;
 
 use std::borrow::Cow;
@@ -222,5 +221,11 @@ impl ApiError {
         self.retry_after
             .map(|wait| wait.as_secs() + u64::from(wait.subsec_nanos() > 0))
             .map(|seconds| seconds.max(1))
+    }
+}
+
+impl From<ApiError> for tonic::Status {
+    fn from(refusal: ApiError) -> Self {
+        Self::new(Code::from_i32(refusal.kind.grpc_code()), refusal.message)
     }
 }

@@ -26,6 +26,7 @@ pub mod otlp;
 pub mod ownership;
 pub mod parts;
 pub mod proto;
+pub mod shared_memory;
 pub mod table;
 pub mod times;
 pub mod tree;

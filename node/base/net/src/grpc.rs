@@ -46,7 +46,7 @@ pub fn is_protobuf(headers: &HeaderMap) -> bool {
 
 /// The successful response of a unary call.
 pub fn reply(message: &[u8]) -> Response<Reply> {
-    stream(compat::jaeger::grpc::frame(message).into())
+    stream(wire::grpc::frame(message).into())
 }
 
 /// A successful response of any number of messages, each with its prefix.
@@ -66,7 +66,7 @@ pub fn stream(messages: Bytes) -> Response<Reply> {
 
 /// A successful response whose messages are sent as they come.
 pub fn live_stream(messages: impl Stream<Item = Vec<u8>> + Send + 'static) -> Response<Reply> {
-    let framed = messages.map(|message| compat::jaeger::grpc::frame(&message).into());
+    let framed = messages.map(|message| wire::grpc::frame(&message).into());
     stream(Bytes::new()).map(|reply| Reply {
         message: None,
         later: Some(framed.boxed()),

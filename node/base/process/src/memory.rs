@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::tick_unless_stopped;
-use query::budget::SharedMemory;
+use model::shared_memory::SharedMemory;
 use settings::ByteSize;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use catalog::GroupKey;
 use parking_lot::Mutex;
 
 #[derive(Debug, Default)]
@@ -67,11 +66,6 @@ impl Notices {
         lines.dedup();
         lines.concat()
     }
-}
-
-/// The part number under which a generation of a shard has its notices.
-pub fn shard_part(key: GroupKey) -> u64 {
-    (u64::from(key.shard.0) << 32) | key.generation.0
 }
 
 #[cfg(test)]

@@ -97,7 +97,7 @@ pub async fn command(args: BackupArgs, out: &mut dyn Write) -> anyhow::Result<()
         accepts_loss: args.force,
     };
     let completed = backup
-        .run(run, &*Node::block_ids(clock))
+        .run(run, &*datastore::platform::block_ids(clock))
         .await
         .with_context(|| format!("the backup to {} has failed", backup.location))?;
     writeln!(out, "{}", describe(&completed.snapshot))?;

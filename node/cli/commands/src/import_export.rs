@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, Subcommand, value_parser};
-use datastore::Node;
 use http::header::AUTHORIZATION;
 use migrate::checkpoint::Checkpoint;
 use migrate::endpoint::Endpoint;
@@ -207,7 +206,7 @@ async fn import_backup(args: BackupArgs, out: &mut (dyn Write + Send)) -> Result
         backup: object_store_client::open_backup(crate::backup::section(&settings)?)?,
         tenants: tenants.collect::<Result<_, _>>().context("--tenant")?,
         window: window(args.since.unwrap_or(0), args.until.unwrap_or(u64::MAX))?,
-        holder: Node::block_ids(Arc::clone(&clock))().0,
+        holder: datastore::platform::block_ids(Arc::clone(&clock))().0,
         clock,
     };
     let number = match args.snapshot {

@@ -70,7 +70,7 @@ pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow:
     (settings.cluster.rebuild_without_root, settings.cluster.rebuild_force) = (args.without_root, args.force);
     let node_context = NodeContext::new(settings, Arc::new(SystemClock::new()));
     if args.dry_run {
-        let new_block_id = Node::block_ids(Arc::clone(&node_context.clock));
+        let new_block_id = datastore::platform::block_ids(Arc::clone(&node_context.clock));
         let options = RebuildOptions {
             without_root: args.without_root,
         };

@@ -17,7 +17,6 @@
 
 mod command;
 mod forward;
-pub(crate) mod gauges;
 mod join;
 mod listener;
 mod load_signals;
@@ -37,10 +36,10 @@ use parking_lot::Mutex;
 use shard::store::circuit_breaker::CircuitBreakerReader;
 use wal::Wal;
 
-use super::Background;
 use super::membership::Membership;
 use super::read::ReadPath;
 use super::storage::Storage;
+use crate::background::Background;
 use crate::membership::ring::RingClient;
 use crate::read::live_tails::LiveTails;
 use crate::read::reader::Reader;

@@ -16,8 +16,8 @@
 //! | replicas of [`storage::shards`]: proposal batcher, lead, flush | their shard | map names them | map drops them, or close |
 //! | proposal | one entry in flight | proposal batcher | commit or failure |
 //! | reconciliation and repair of [`storage::shards`] | the replicas | open | stop token |
-//! | ring duties and leader balancing of [`membership::members`] | nothing | open, with peers | stop token |
-//! | leader failover, disk stall detection ([`membership::disk_watchdog`]) | nothing | open, with peers | stop token |
+//! | ring duties of [`membership::members`], balancing of [`storage::leaderships`] | nothing | open, with peers | stop token |
+//! | leader failover, disk stall detection ([`storage::disk_watchdog`]) | nothing | open, with peers | stop token |
 //! | raising of an old ring's level ([`membership::feature_level`]) | its notice | open | the level is reached; stop token |
 //! | check of the members' versions ([`membership::member_versions`]) | its notice | open, with peers | the upgrade is finalized; stop token |
 //! | admin port, one per connection | sockets | open | stop token |
@@ -50,10 +50,12 @@
 pub mod admin_api;
 mod background;
 mod error;
+mod joining;
 mod membership;
 mod memory_gauges;
 mod orderly_stop;
 pub mod platform;
+mod proposals;
 mod read;
 mod retention_rules;
 mod sampling;
@@ -70,7 +72,6 @@ use anyhow::Context as _;
 use consensus::ring::RingView;
 use consensus::{Groups, GroupsOptions, NoPeers};
 use futures::future::BoxFuture;
-use model::{BlockId, Clock};
 use object_store::ObjectStore;
 use settings::NodeSettings;
 use shard::recovery::rebuild::Report;
@@ -80,8 +81,9 @@ use wal::Wal;
 use admin_api::Admin;
 use admin_api::observer::Observer;
 use backend::Backend;
-pub(crate) use background::Background;
+use background::Background;
 use context::NodeContext;
+use joining::peers::Peers;
 use membership::Membership;
 use membership::members::NodeInfo;
 use orderly_stop::OrderlyStop;
@@ -97,13 +99,13 @@ use write::WritePath;
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long shutdown waits for locally proposed entries to be applied: no other node counts them in span metrics.
 const FINAL_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Startup fails if replaying a log takes longer.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A running node.
 pub struct Node {
     context: NodeContext,
     membership: Membership,
+    /// `None` on a standalone node.
+    peers: Option<Peers>,
     storage: Storage,
     write: WritePath,
     read: ReadPath,
@@ -146,7 +148,7 @@ impl Node {
         let id = membership::identity::load_or_create(data_dir)?;
         let wal = storage::disk::lock_and_open_wal(&context, id, &platform).await?;
         let background = Background::default();
-        let membership = Membership::open(&context, &platform, &wal, id, &objects, &background).await?;
+        let (membership, peers) = joining::open(&context, &platform, &wal, id, &objects, &background).await?;
         let storage = Storage::open(&context, &membership, wal, objects, &background).await?;
         let write = WritePath::new(&context, &membership, &storage);
         let read = ReadPath::open(&context, &membership, &storage, &write.router, &background);
@@ -170,17 +172,22 @@ impl Node {
         read.reader.watch_incidents(&background);
         read.reader.keep_saved_work_tidy(&background);
         memory_gauges::register(&context, &storage, &read);
-        membership.serve_shards(&storage, &write, &read, &background);
+        if let Some(peers) = &peers {
+            joining::serve_shards(peers, &membership, &storage, &write, &read, &background);
+        }
         sampling::start(&context, &membership.ring, &storage.shards, &read.reader, &background).await;
         let rules = retention_rules::RuleTasks::start(&storage, &read, &background);
-        storage.maintain(&context, &platform, &membership, rules, &read.reader.usage, &background)?;
+        let worker = storage.maintain(&context, &platform, &membership, rules, &read.reader.usage, &background)?;
+        if let Some(peers) = &peers {
+            peers.service.serve_jobs(worker);
+        }
         let counters = Arc::clone(&context.span_counters);
         let name = NodeInfo::of(&context.settings, id).name;
         let remote_write = RemoteWrite::new(context.clone(), Arc::new(move || counters.collect()), name);
         background.spawn(|stop| Arc::clone(&remote_write).run(stop));
         let admin = Admin::new(&context, &membership, &storage, &read, &remote_write);
         let orderly_stop = OrderlyStop::new(&context, &membership, &storage);
-        if let Some(peers) = &membership.peers {
+        if let Some(peers) = &peers {
             peers.service.serve_admin(&admin);
             peers.service.serve_stops(&orderly_stop);
             background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&orderly_stop).resume_writes()));
@@ -190,6 +197,7 @@ impl Node {
         Ok(Self {
             context,
             membership,
+            peers,
             storage,
             write,
             read,
@@ -218,7 +226,7 @@ impl Node {
             let dead = storage::prefix_owner::ensure_dead(settings, objects).await;
             dead.context("nothing was rebuilt; --force fences a running cluster")?;
         }
-        let founding = membership::bootstrap_mode::rebuild_cluster(context, objects, cluster, &former).await?;
+        let founding = joining::bootstrap_mode::rebuild_cluster(context, objects, cluster, &former).await?;
         let data_dir = settings.node.data_dir.as_path();
         let snapshot_dir = membership::snapshot_dir(data_dir);
         for dir in [data_dir, &snapshot_dir] {
@@ -229,7 +237,7 @@ impl Node {
         let wal = storage::disk::open_wal(context, id, &platform, &data_dir.join("wal"))?;
         let options = GroupsOptions::new(id, settings.node.cluster.clone(), snapshot_dir);
         let groups = Groups::new(options, wal.clone(), platform.vfs, Arc::new(NoPeers))?;
-        let founded = membership::bootstrap::rebuild_from_store(context, &groups, &founding).await;
+        let founded = joining::bootstrap::rebuild_from_store(context, &groups, &founding).await;
         groups.shutdown().await;
         wal.close();
         founded.map(|()| founding.rebuilt.map(|rebuilt| rebuilt.report).unwrap_or_default())
@@ -240,7 +248,7 @@ impl Node {
     /// Errors: the bucket is that of a backup, or the backup to restore cannot be read.
     #[boxed::future]
     pub async fn check_new(settings: &NodeSettings, objects: &Arc<dyn ObjectStore>) -> anyhow::Result<()> {
-        membership::bootstrap_mode::check_unowned(settings, objects).await
+        joining::bootstrap_mode::check_unowned(settings, objects).await
     }
 
     /// Opens the log of a data directory on which no node runs, to salvage its entries.
@@ -284,12 +292,6 @@ impl Node {
         Ok(())
     }
 
-    /// A generator of block ids, which sort by time and never repeat. The catalog refuses ids that are too old by the
-    /// ring's time.
-    pub fn block_ids(clock: Arc<dyn Clock>) -> Arc<dyn Fn() -> BlockId + Send + Sync> {
-        Arc::new(move || BlockId::from_parts(clock.unix_nanos() / 1_000_000, rand::random()))
-    }
-
     /// Whether the data directory of these settings belongs to a cluster already: it may then hold the only copy of
     /// some spans, so the node starts even if the object store is unreachable.
     pub fn is_known(settings: &NodeSettings) -> bool {
@@ -307,12 +309,12 @@ impl Node {
 
     /// The address that peers connect to; `None` on a standalone node.
     pub fn peer_address(&self) -> Option<Arc<str>> {
-        let peers = self.membership.peers.as_ref()?;
+        let peers = self.peers.as_ref()?;
         Some(Arc::clone(&peers.transport.identity().address))
     }
 
     /// The pool to which all queries are charged.
-    pub fn query_memory(&self) -> Arc<query::budget::SharedMemory> {
+    pub fn query_memory(&self) -> Arc<model::shared_memory::SharedMemory> {
         Arc::clone(&self.read.reader.memory)
     }
 
@@ -329,7 +331,8 @@ impl Node {
     pub fn backend(self) -> Backend {
         let Self {
             context,
-            membership: Membership { groups, peers, .. },
+            membership: Membership { groups, .. },
+            peers,
             storage: Storage { wal, shards, .. },
             write: WritePath { writer, .. },
             read: ReadPath { reader, .. },

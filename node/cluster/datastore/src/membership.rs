@@ -2,157 +2,44 @@
 //!
 //! Owns [`Membership`]: this node's Raft groups, its view of the ring, and its connections to the other nodes.
 
-pub(crate) mod bootstrap;
-pub(crate) mod bootstrap_mode;
 pub(crate) mod clocks;
-pub(crate) mod disk_watchdog;
 pub(crate) mod feature_level;
 pub(crate) mod identity;
 pub(crate) mod member_versions;
 pub(crate) mod members;
-pub(crate) mod peer_service;
-pub(crate) mod peers;
+pub(crate) mod peer_backoff;
 pub(crate) mod placement;
-pub(crate) mod replica_lag;
+pub(crate) mod reports;
 pub(crate) mod ring;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use consensus::{Groups, GroupsOptions, NoPeers, PeerNetwork};
-use model::NodeId;
-use object_store::ObjectStore;
-use settings::ByteSize;
-use wal::{Wal, WalError};
-
-use self::peer_service::{PeerServiceParts, ShardServices};
-use self::peers::Peers;
-use self::ring::RingClient;
-use super::Background;
-use super::platform::{self, Platform};
-use super::read::ReadPath;
-use super::storage::Storage;
-use super::write::WritePath;
-use context::NodeContext;
-use net::certificates::{self, expiry::ExpiryMonitor};
+use consensus::Groups;
 use peer::PeerTransport;
+
+use self::ring::RingClient;
+
+/// Startup fails if replaying a log takes longer.
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// This node as a member of its cluster.
 pub(crate) struct Membership {
     pub(crate) groups: Groups,
     pub(crate) ring: Arc<RingClient>,
     /// `None` on a standalone node.
-    pub(crate) peers: Option<Peers>,
+    pub(crate) transport: Option<PeerTransport>,
 }
 
 impl Membership {
-    /// Opens the ring of the cluster that this disk belongs to. With an empty disk, joins the configured cluster or
-    /// bootstraps a new one.
-    pub(crate) async fn open(
-        context: &NodeContext,
-        platform: &Platform,
-        wal: &Wal,
-        id: NodeId,
-        objects: &Arc<dyn ObjectStore>,
-        background: &Background,
-    ) -> anyhow::Result<Self> {
-        let settings = &context.settings;
-        let cluster_id = identity::cluster(&settings.node.data_dir)?;
-        let mut peers = Peers::open(settings, platform, id, cluster_id).await?;
-        let founding = match cluster_id {
-            0 => {
-                let peers = peers.as_ref().map(|peers| &peers.transport);
-                bootstrap_mode::for_empty_disk(context, objects, &object_store_client::prefix(settings), peers).await?
-            }
-            _ => None,
-        };
-        let groups = open_groups(context, platform, wal, id, peers.as_ref())?;
-        if let Some(peers) = &mut peers {
-            peers.serve(groups.clone());
-            if let Some(tls) = peers.transport.tls() {
-                let monitor = ExpiryMonitor::new(&context.clock, &context.metrics, &context.notices);
-                let watched = Arc::clone(&tls);
-                background.spawn(|stop| monitor.watch(move || watched.certificate_files(), stop));
-                let (metrics, notices) = (Arc::clone(&context.metrics), Arc::clone(&context.notices));
-                let reload = move || tls.reload();
-                background.spawn(|stop| certificates::watch("cluster.tls", reload, metrics, notices, stop));
-            }
-            let groups = groups.clone();
-            background.spawn(|stop| async move { stop.run_until_cancelled(groups.run_timers()).await });
-        }
-        let ring = bootstrap::open_ring(context, &groups, peers.as_ref(), founding, background).await?;
-        let wal_driver = platform.wal_driver.clone();
-        let abort = move |error: &WalError| platform::abort(wal_driver.as_deref(), error);
-        background.spawn(|stop| ring::exit_if_damaged(Arc::clone(&ring), abort, stop));
-        let raising = feature_level::raise_to_oldest(Arc::clone(&ring), Arc::clone(&context.notices));
-        background.spawn(|stop| stop.run_until_cancelled_owned(raising));
-        if let Some(peers) = &peers {
-            let notices = Arc::clone(&context.notices);
-            let watching = member_versions::watch(Arc::clone(&ring), peers.transport.clone(), notices);
-            background.spawn(|stop| stop.run_until_cancelled_owned(watching));
-        }
-        let count = u32::try_from(ring.ring_view().state.map.shards.len()).unwrap_or(u32::MAX);
-        let configured = settings.shards.count;
-        let is_ignored = match peers {
-            None => count != configured,
-            Some(_) => count > configured && !settings.shards.follow_nodes,
-        };
-        if is_ignored {
-            let why = "shards.count is ignored: only a cluster of several nodes adds shards, and only shards that follow \
-                       the nodes become fewer";
-            tracing::warn!(count, configured, "{why}");
-        }
-        Ok(Self { groups, ring, peers })
-    }
-
     /// The connections to the other nodes; `None` on a standalone node.
     pub(crate) fn transport(&self) -> Option<PeerTransport> {
-        self.peers.as_ref().map(|peers| peers.transport.clone())
-    }
-
-    /// Starts serving peers' requests for local shards, and the tasks that transfer leaderships.
-    pub(crate) fn serve_shards(&self, storage: &Storage, write: &WritePath, read: &ReadPath, background: &Background) {
-        let Some(peers) = &self.peers else { return };
-        peers.service.open(PeerServiceParts {
-            ring: Arc::clone(&self.ring),
-            peers: peers.transport.clone(),
-            shards: Some(ShardServices {
-                router: Arc::clone(&write.router),
-                reader: Arc::clone(&read.reader),
-                tails: Arc::clone(&read.tails),
-            }),
-        });
-        let parts = || (Arc::clone(&self.ring), Arc::clone(&storage.shards), storage.wal.clone());
-        let (ring, shards, wal) = parts();
-        background.spawn(|stop| disk_watchdog::run(ring, shards, wal, stop));
-        let (ring, shards, wal) = parts();
-        background.spawn(|stop| members::balance_leaderships(ring, shards, wal, stop));
+        self.transport.clone()
     }
 }
 
 /// The directory of the Raft groups' snapshots.
 pub(crate) fn snapshot_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("snapshots")
-}
-
-fn open_groups(
-    context: &NodeContext,
-    platform: &Platform,
-    wal: &Wal,
-    id: NodeId,
-    peers: Option<&Peers>,
-) -> anyhow::Result<Groups> {
-    let network: Arc<dyn PeerNetwork> = match peers {
-        Some(peers) => Arc::new(peers.transport.clone()),
-        None => Arc::new(NoPeers),
-    };
-    let (settings, budgets) = (&context.settings, &context.budgets);
-    let snapshot_dir = snapshot_dir(&settings.node.data_dir);
-    let mut options = GroupsOptions::new(id, settings.node.cluster.clone(), snapshot_dir);
-    // The largest entry must fit, or its request would be retried forever.
-    let budget = |size: ByteSize| size.as_usize().max(consensus::ENTRY_BYTES_MAX + (64 << 10));
-    options.group_in_flight_bytes_max = budget(budgets.in_flight_per_shard);
-    options.node_in_flight_bytes_max = budget(budgets.in_flight);
-    options.apply_paused = platform.apply_paused.clone();
-    Ok(Groups::new(options, wal.clone(), Arc::clone(&platform.vfs), network)?)
 }

@@ -11,7 +11,7 @@
 //! - A node that others do not need asks once and leaves, and so does one that was drained for a restart while all others stay.
 //! - The wait may be cut off at any point: every acknowledged span is in the log.
 //!
-//! [`WritePause`]: crate::write::write_pause::WritePause
+//! [`WritePause`]: crate::proposals::write_pause::WritePause
 
 mod majorities;
 

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use search::execute::fair_scheduler::ScanDelay;
+use search::fair_scheduler::ScanDelay;
 use tokio::sync::watch;
 use wal::{RealVfs, Vfs, Wal, WalError};
 
+use model::{BlockId, Clock};
 use peer::stream_network::{StreamNetwork, Tcp};
 
 #[derive(Clone)]
@@ -62,4 +63,10 @@ pub(super) fn abort(wal_driver: Option<&dyn WalDriver>, error: &WalError) {
             std::process::abort()
         }
     }
+}
+
+/// A generator of block ids, which sort by time and never repeat. The catalog refuses ids that are too old by the
+/// ring's time.
+pub fn block_ids(clock: Arc<dyn Clock>) -> Arc<dyn Fn() -> BlockId + Send + Sync> {
+    Arc::new(move || BlockId::from_parts(clock.unix_nanos() / 1_000_000, rand::random()))
 }

@@ -30,7 +30,6 @@ mod tags;
 pub(crate) mod tenant_memory;
 mod trace_assembly;
 mod trace_lookup;
-pub(crate) mod usage;
 mod warm_up;
 
 use std::sync::Arc;
@@ -39,10 +38,10 @@ use parking_lot::Mutex;
 
 use self::live_tails::LiveTails;
 use self::reader::Reader;
-use super::Background;
 use super::membership::Membership;
 use super::storage::Storage;
 use super::write::router::Router;
+use crate::background::Background;
 use context::NodeContext;
 
 /// The components that answer queries from clients and peers.

@@ -19,7 +19,6 @@ use shard::compaction::{Compactor, Merger};
 use shard::jobs::{JobOutput, JobRunner as _, JobSpec, LeasedRunner};
 use wal::Wal;
 
-use super::Background;
 use super::read::ReadPath;
 use super::read::reader::Reader;
 use super::storage::Storage;
@@ -28,6 +27,7 @@ use super::storage::jobs::{Rewrites, Running};
 use super::storage::retention_schedule::RetentionSchedule;
 use super::storage::shards::Shards;
 use super::storage::stored_blocks::StoredBlocks;
+use crate::background::Background;
 
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_secs(1);

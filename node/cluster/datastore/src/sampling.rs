@@ -4,7 +4,6 @@
 //! Invariant: the controllers keep no state beside the records, so a new leader continues where the former one has stopped.
 
 mod rates;
-pub(crate) mod reports;
 mod store;
 mod strategies;
 
@@ -14,10 +13,9 @@ use std::time::Duration;
 use context::NodeContext;
 
 use self::rates::RateController;
-pub(crate) use self::store::PREFIX;
 use self::store::RecordStore;
 use self::strategies::StrategyController;
-use crate::Background;
+use crate::background::Background;
 use crate::membership::ring::RingClient;
 use crate::read::reader::Reader;
 use crate::storage::shards::Shards;

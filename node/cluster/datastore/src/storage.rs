@@ -5,15 +5,19 @@ pub(crate) mod backups;
 pub(crate) mod bucket_watch;
 pub(crate) mod clock_watch;
 pub(crate) mod disk;
+pub(crate) mod disk_watchdog;
 pub(crate) mod flusher;
+pub(crate) mod gauges;
 pub(crate) mod housekeeping;
 pub(crate) mod jobs;
+pub(crate) mod leaderships;
 pub(crate) mod overdue;
 pub(crate) mod peer_copies;
 pub(crate) mod policies;
 pub(crate) mod prefix_owner;
 pub(crate) mod purge;
 pub(crate) mod repairs;
+pub(crate) mod replica_lag;
 mod retention_grace;
 pub(crate) mod retention_schedule;
 pub(crate) mod scrub;
@@ -22,6 +26,7 @@ mod stored_access;
 pub(crate) mod stored_blocks;
 mod stored_waits;
 pub(crate) mod tenant_deletion;
+pub(crate) mod usage;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,6 +36,7 @@ use object_store::ObjectStore;
 use shard::cataloging::catalog_client::CatalogClient;
 use shard::deletion::retention::Safeguards;
 use shard::housekeeping::HousekeepingMetrics;
+use shard::jobs::Worker;
 use tokio::sync::Semaphore;
 use wal::Wal;
 
@@ -39,11 +45,12 @@ use self::overdue::OverdueWatch;
 use self::scrub::DamagedLog;
 use self::shards::{ReplicaContext, Shards};
 use self::stored_blocks::StoredBlocks;
-use super::admin_api::gauges::Gauges;
 use super::membership::Membership;
 use super::platform::Platform;
-use super::read::usage::Usage;
-use super::{Background, Node, RECOVERY_TIMEOUT};
+use crate::background::Background;
+use crate::membership::RECOVERY_TIMEOUT;
+use crate::storage::gauges::Gauges;
+use crate::storage::usage::Usage;
 use context::NodeContext;
 
 /// The node's log, the shards that are replicated here, and the blocks of the cluster.
@@ -88,7 +95,7 @@ impl Storage {
         background.spawn(|stop| stop.run_until_cancelled_owned(recording));
         background.spawn(|stop| stop.run_until_cancelled_owned(backing_up));
         let heads_max = context.budgets.heads.as_usize();
-        let mut new_block_id = Node::block_ids(Arc::clone(ring) as Arc<dyn Clock>);
+        let mut new_block_id = crate::platform::block_ids(Arc::clone(ring) as Arc<dyn Clock>);
         if stored.on_disk.is_some() {
             let (unmarked, me) = (new_block_id, ring.node());
             new_block_id = Arc::new(move || peer_copies::marked(unmarked(), me));
@@ -139,7 +146,7 @@ impl Storage {
         rewrites: Arc<dyn Rewrites>,
         usage: &Arc<Usage>,
         background: &Background,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Arc<Worker>> {
         // A simulated node has no threads of its own.
         if platform.wal_driver.is_none() {
             let damaged_log = Arc::clone(&self.damaged_log);
@@ -158,10 +165,6 @@ impl Storage {
                 housekeeping: Arc::clone(&metrics),
             }));
         });
-        let worker = housekeeping::start(context, self, membership, metrics, rewrites, usage, background)?;
-        if let Some(peers) = &membership.peers {
-            peers.service.serve_jobs(worker);
-        }
-        Ok(())
+        housekeeping::start(context, self, membership, metrics, rewrites, usage, background)
     }
 }

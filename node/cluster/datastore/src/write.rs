@@ -1,25 +1,20 @@
 //! The write path: from a request's bytes to committed log entries.
 
 pub(crate) mod importer;
-mod pacer;
-pub(crate) mod pacing;
-pub(crate) mod proposal_batcher;
 pub(crate) mod router;
-pub(crate) mod state_machine;
 pub(crate) mod tenants;
 pub(crate) mod trace_limits;
-pub(crate) mod write_pause;
 pub(crate) mod writer;
 
 use std::sync::Arc;
 
 use self::importer::Importer;
-use self::pacing::{Pacing, Stage};
 use self::router::Router;
 use self::trace_limits::TraceLimiter;
 use self::writer::Writer;
 use super::membership::Membership;
 use super::storage::Storage;
+use crate::proposals::pacing::{Pacing, Stage};
 use context::NodeContext;
 
 /// The components that accept spans from receivers and from other nodes.

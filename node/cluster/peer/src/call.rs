@@ -6,14 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::DiskUsage;
 use admin_protocol::{Command, NodeStatus};
-use backend::admin::DiskUsage;
-use backend::api_error::ApiError;
-use backend::querier::{TraceAnswer, TraceQuery};
+use api_error::ApiError;
 use bytes::Bytes;
 use catalog::GroupKey;
 use consensus::PeerError;
 use model::{LogIndex, NodeId, TenantId};
+use search::lookup::{TraceAnswer, TraceQuery};
 use self_tracing::Span;
 use tokio::time::Instant;
 use usage::Received;

@@ -16,9 +16,11 @@ use query::source::TimeRange;
 use usage::Received;
 use wire::ingest::TraceExcess;
 
-use backend::admin::DiskUsage;
-use backend::api_error::{ApiError, Kind};
-use backend::querier::{Consistency, HeldMemory, Reason, ScanStats, TraceAnswer, TraceQuery, TraceSources};
+use admin_protocol::DiskUsage;
+use api_error::{ApiError, Kind};
+use query::reason::Reason;
+use search::lookup::{Consistency, HeldMemory, TraceAnswer, TraceQuery, TraceSources};
+use search::stats::ScanStats;
 
 const FORMAT: u8 = 1;
 
@@ -67,7 +69,7 @@ pub enum PeerRequest {
     AdminStatus,
     /// To any member: the spans that it has received from these tenants, or from all.
     Received(Vec<TenantId>),
-    /// To any member: the same with its sampling. The answer is JSON (`datastore::sampling::reports`).
+    /// To any member: the same with its sampling. The answer is JSON (`datastore::membership::reports`).
     Sampling(Vec<TenantId>),
     /// To any member: scan these row groups (`search::distributed::scan_request::ScanRequest`).
     RemoteScan(Bytes),

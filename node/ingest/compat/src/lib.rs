@@ -112,3 +112,19 @@ impl ItemCount {
         Ok(())
     }
 }
+
+impl From<Error> for api_error::ApiError {
+    fn from(error: Error) -> Self {
+        let kind = match error {
+            Error::Malformed(_) => api_error::Kind::Rejected,
+            Error::Unsupported(_) => api_error::Kind::UnknownEncoding,
+            Error::NotFound(_) => api_error::Kind::NotFound,
+            Error::TooManyItems => api_error::Kind::TooLarge,
+            Error::TooLarge { limit } => {
+                let setting = ("listen.request_bytes_max", settings::ByteSize(limit as u64));
+                return Self::over_limit(api_error::Kind::TooLarge, error, setting, "send smaller batches");
+            }
+        };
+        Self::new(kind, error.to_string())
+    }
+}

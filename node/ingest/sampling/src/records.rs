@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::adaptive::Service;
 
+/// The start of the names under which the ring stores these records.
+pub const RECORD_PREFIX: &str = "(sampling)";
+
 /// The senders that share adaptive strategies: those of one tenant whose grants fix the same resource attributes. Their
 /// strategies are computed only from spans with those attributes, which are the spans that they may write.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use classifier::{Rules, TenantRules};
 use model::TraceId;
+use model::shared_memory::SharedMemory;
 
 use crate::error::{Error, Result};
 use crate::limits;
@@ -63,7 +64,7 @@ impl Drop for Spent {
     fn drop(&mut self) {
         // Return any memory that a stopped query still holds to the shared pools.
         for shared in &self.shared {
-            shared.held.fetch_sub(*self.held.get_mut(), Ordering::Relaxed);
+            shared.release(*self.held.get_mut());
         }
     }
 }
@@ -117,57 +118,6 @@ impl Default for Limits {
             samples_max: 20_000_000,
             series_max: 50_000,
         }
-    }
-}
-
-/// A memory pool with a limit, shared by several queries.
-#[derive(Debug)]
-pub struct SharedMemory {
-    held: AtomicU64,
-    held_most: AtomicU64,
-    limit: AtomicU64,
-    name: &'static str,
-}
-
-impl SharedMemory {
-    /// A pool of `limit` bytes; `name` is the limit's setting.
-    pub fn new(limit: u64, name: &'static str) -> SharedMemory {
-        SharedMemory {
-            held: AtomicU64::new(0),
-            held_most: AtomicU64::new(0),
-            limit: AtomicU64::new(limit),
-            name,
-        }
-    }
-
-    /// Changes the limit. Memory that is already held is not reclaimed.
-    pub fn set_limit(&self, limit: u64) {
-        self.limit.store(limit, Ordering::Relaxed);
-    }
-
-    /// Bytes held now.
-    pub fn held(&self) -> u64 {
-        self.held.load(Ordering::Relaxed)
-    }
-
-    /// The most bytes that were held at once since the last call.
-    pub fn take_held_most(&self) -> u64 {
-        self.held_most.swap(self.held(), Ordering::Relaxed)
-    }
-
-    fn hold(&self, bytes: u64) -> Result<()> {
-        let limit = self.limit.load(Ordering::Relaxed);
-        let before = self.held.fetch_add(bytes, Ordering::Relaxed);
-        if before.saturating_add(bytes) > limit {
-            self.held.fetch_sub(bytes, Ordering::Relaxed);
-            return Err(Error::Exhausted {
-                what: "bytes of memory together with other queries",
-                limit,
-                name: self.name,
-            });
-        }
-        self.held_most.fetch_max(before + bytes, Ordering::Relaxed);
-        Ok(())
     }
 }
 
@@ -459,12 +409,16 @@ impl Budget {
             });
         }
         for (at, shared) in self.spent.shared.iter().enumerate() {
-            if let Err(error) = shared.hold(bytes) {
+            if let Err(limit) = shared.hold(bytes) {
                 held.fetch_sub(bytes, Ordering::Relaxed);
                 for earlier in &self.spent.shared[..at] {
-                    earlier.held.fetch_sub(bytes, Ordering::Relaxed);
+                    earlier.release(bytes);
                 }
-                return Err(error);
+                return Err(Error::Exhausted {
+                    what: "bytes of memory together with other queries",
+                    limit,
+                    name: shared.name(),
+                });
             }
         }
         self.spent.held_most.fetch_max(now, Ordering::Relaxed);
@@ -481,7 +435,7 @@ impl Budget {
     pub fn release(&self, bytes: usize) {
         self.spent.held.fetch_sub(bytes as u64, Ordering::Relaxed);
         for shared in &self.spent.shared {
-            shared.held.fetch_sub(bytes as u64, Ordering::Relaxed);
+            shared.release(bytes as u64);
         }
     }
 
@@ -535,7 +489,7 @@ impl Budget {
 
     /// Memory that could be held in addition now, within the query's limit and the shared pools.
     pub fn memory_free(&self) -> u64 {
-        let free = |pool: &Arc<SharedMemory>| pool.limit.load(Ordering::Relaxed).saturating_sub(pool.held());
+        let free = |pool: &Arc<SharedMemory>| pool.free();
         let own = self.limits.memory_max.saturating_sub(self.held());
         self.spent.shared.iter().map(free).fold(own, u64::min)
     }

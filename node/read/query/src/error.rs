@@ -145,3 +145,16 @@ pub(crate) fn shortened(mut message: String) -> String {
 
 /// Result with this crate's [`enum@Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+impl From<Error> for api_error::ApiError {
+    fn from(error: Error) -> Self {
+        let kind = match error.kind() {
+            Kind::Rejected => api_error::Kind::Rejected,
+            Kind::TooExpensive => api_error::Kind::AnswerTooLarge,
+            Kind::Cancelled => api_error::Kind::TimedOut,
+            Kind::Unavailable => api_error::Kind::Unavailable,
+            Kind::Corrupt => api_error::Kind::Internal,
+        };
+        Self::new(kind, error.to_string())
+    }
+}

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use query::source::TimeRange;
 
-use crate::Observed;
 use crate::anomaly::Harm;
 use crate::answer::{Cause, Note, NoteKind, Symptom};
+use crate::observed::Observed;
 use crate::onset::Course;
 use crate::traffic::{Fall, Key, Traffic};
 use comparison::answer::{Kind, Sides, rounded};

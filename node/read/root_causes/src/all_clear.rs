@@ -11,11 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Changes, Note, NoteKind};
+use crate::constants::{AGES, BASELINE};
 use crate::detection::{detect, dispersion};
 use crate::history::{Cell, History, KNOWN_MINUTES, RECENT, Scope};
-use crate::inquiry::matches;
+use crate::question::Question;
+use crate::search_filter::matches;
 use crate::seasonality::{EarlierDays, SEASONAL};
-use crate::{AGES, BASELINE, Question};
 use comparison::SECOND;
 use comparison::all_clear::AllClear;
 use comparison::answer::{Outcome, Verdict};
@@ -262,7 +263,7 @@ impl Question {
                     .map(|side| side.start_unix_nanos / SECOND..(side.end_unix_nanos + 1) / SECOND);
                 vec![(old, history.whole_minutes(&new))]
             }
-            None => Vec::from_iter([AGES[1], AGES[2], crate::SEARCHED].map(|age| {
+            None => Vec::from_iter([AGES[1], AGES[2], crate::constants::SEARCHED].map(|age| {
                 let onset = history.minute_of(history.end.saturating_sub(age / SECOND));
                 (history.start..history.time_of(onset), onset..history.minutes())
             })),

@@ -6,10 +6,8 @@ use std::ops::Range;
 use counts::LONG_NANOS;
 use serde::{Deserialize, Serialize};
 
-use crate::BASELINE;
-use crate::diagnosis::TOGETHER;
+use crate::constants::{BASELINE, STEADY, TOGETHER};
 use crate::history::{Cell, History, Scope};
-use crate::traffic::STEADY;
 use comparison::SECOND;
 use comparison::answer::Kind;
 

@@ -11,6 +11,8 @@ use crate::repeats::HitTraces;
 use comparison::answer::{Answer, Kind, Outcome, Sides};
 use comparison::conditions::{all_of, any_of, service_is};
 use comparison::details::Clue;
+use comparison::facts::Request;
+use comparison::findings::Effect;
 
 /// "Old" is the time before, and "new" the window.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -236,4 +238,9 @@ pub enum NoteKind {
     Spans,
     /// A service asks another language model.
     Model,
+}
+
+/// The requests that reach the limit.
+pub(crate) fn hits<'a>(effect: &'a Effect<'a>) -> impl Iterator<Item = &'a Request> {
+    effect.hits.iter().map(|at| effect.difference.table.requests[*at])
 }

@@ -6,10 +6,12 @@ use query::source::TimeRange;
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Cause, Note};
-use crate::diagnosis::TOGETHER;
+use crate::comparing::compare;
+use crate::constants::{LEVEL, TOGETHER};
+use crate::observed::Observed;
+use crate::question::Windows;
 use crate::releases::is_warm_up;
 use crate::repeats::HitTraces;
-use crate::{LEVEL, Observed, Windows, compare};
 use comparison::answer::Sides;
 use comparison::differences::Thresholds;
 use comparison::facts::{Measure, Request, Requests};

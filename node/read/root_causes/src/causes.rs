@@ -11,9 +11,12 @@ use hashbrown::HashMap;
 use model::TraceId;
 
 use crate::anomaly::Harm;
-use crate::fallout::{self, timed_out};
+use crate::answer::hits;
+use crate::constants::CAUSES_MAX;
+use crate::fallout::{self, Evidence, timed_out};
+use crate::observed::Observed;
 use crate::peers::Peers;
-use crate::{Observed, Windows};
+use crate::question::Windows;
 use comparison::answer::Sides;
 use comparison::facts::{Measure, Operation, Request, Requests};
 use comparison::findings::Effect;
@@ -43,7 +46,6 @@ const LAG_MIN: f64 = 5_000.0;
 const LAG_WEIGHT: f64 = 0.25;
 /// A request with more tokens counts as this part of one that fails, and one with more model calls, which explain them, twice.
 const TOKENS_WEIGHT: f64 = 0.1;
-pub(crate) const CAUSES_MAX: usize = 10;
 
 /// The added milliseconds that users feel in a request of this usual duration.
 pub(crate) fn felt_millis(usual: f64) -> f64 {
@@ -90,26 +92,7 @@ impl Totals {
     }
 }
 
-/// A difference that may be a cause.
-pub(crate) struct Evidence<'a> {
-    pub(crate) effect: &'a Effect<'a>,
-    /// The share of the window's time that it added, or of the window's traces that it made fail.
-    pub(crate) impact: f64,
-    /// The service whose spans show it.
-    pub(crate) service: &'a str,
-    /// The other service that may be at fault: the caller of a slow link, or the peer of slow or failing calls.
-    pub(crate) other: Option<&'a str>,
-    /// The time that it added to all requests together.
-    pub(crate) millis: f64,
-    /// For calls that fail at a lowered timeout: its milliseconds, and those that the calls usually take.
-    pub(crate) timeout: Option<[f64; 2]>,
-    /// Whether a link is slow because its callee is busy.
-    pub(crate) is_queueing: bool,
-    /// The differences that follow from it.
-    pub(crate) fallout: Vec<&'a Effect<'a>>,
-}
-
-impl<'a> Evidence<'a> {
+impl Evidence<'_> {
     /// How much users suffer from it, or from what follows from it; they feel it from 1 on.
     fn harm(&self, requests: &Requests) -> f64 {
         let (effect, [usual, now]) = (self.effect, self.effect.durations);
@@ -121,15 +104,6 @@ impl<'a> Evidence<'a> {
             _ => return 1.0,
         };
         added * mean_weight(requests, effect).max(1.0) / (FELT_MILLIS * (FELT_TIMES * usual / (usual + added)).min(1.0))
-    }
-
-    /// The service for which the affected requests wait, without showing why it is late.
-    pub(crate) fn awaited(&self) -> Option<&'a str> {
-        match self.effect.measure {
-            Measure::Lag => Some(self.service),
-            Measure::Transit if self.is_queueing => Some(self.service),
-            _ => timed_out(self.effect).filter(|_| self.timeout.is_none()),
-        }
     }
 }
 
@@ -217,7 +191,7 @@ fn is_rejection(requests: &Requests, effect: &Effect<'_>) -> bool {
 
 /// Whether it is an error with which most of its requests fail.
 fn fails_requests(requests: &Requests, effect: &Effect<'_>) -> bool {
-    let failed = fallout::hits(effect).filter(|row| requests.value_of(row, Measure::Failed).is_some());
+    let failed = hits(effect).filter(|row| requests.value_of(row, Measure::Failed).is_some());
     effect.measure == Measure::Error && 2.0 * Request::total_weight(failed) >= effect.hit_weight()
 }
 
@@ -320,7 +294,7 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
 
 /// The milliseconds that affected messages wait at worst, without outliers. A backlog grows, so their median is out of date.
 pub(crate) fn longest_lag(requests: &Requests, effect: &Effect<'_>) -> f64 {
-    requests.quantile_of(fallout::hits(effect), Measure::Lag, 0.9).into()
+    requests.quantile_of(hits(effect), Measure::Lag, 0.9).into()
 }
 
 /// Whether a query or a call to the outside has vanished. Caches and releases save those all the time.
@@ -343,7 +317,7 @@ fn impact_of_time(requests: &Requests, effect: &Effect<'_>, millis: f64, totals:
 /// How many of the affected requests each of their traces waits for.
 fn mean_weight(requests: &Requests, effect: &Effect<'_>) -> f64 {
     let awaited = |row| requests.value_of(row, Measure::Weight).map_or(1.0, f64::from);
-    let weighted = fallout::hits(effect).map(|row| awaited(row) * f64::from(row.sampling_weight));
+    let weighted = hits(effect).map(|row| awaited(row) * f64::from(row.sampling_weight));
     weighted.sum::<f64>() / effect.hit_weight()
 }
 

@@ -1,10 +1,11 @@
 //! The requests of an incident over time. They are copied from the counts while it is open, so they outlast thinning.
 
+use std::iter::Sum;
+
 use serde::{Deserialize, Serialize};
 
-use crate::BASELINE;
+use crate::constants::BASELINE;
 use crate::history::History;
-use crate::impact::RequestCount;
 use comparison::SECOND;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,5 +94,23 @@ impl Chart {
             affected: sums(&self.affected),
             micros: sums(&self.micros),
         }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RequestCount {
+    /// The requests to the affected operations. After a drop in traffic, those that were expected.
+    pub requests: u64,
+    /// The part of them that failed, was slow, waited or was missing.
+    pub affected: u64,
+}
+
+impl Sum for RequestCount {
+    fn sum<I: Iterator<Item = Self>>(counts: I) -> Self {
+        counts.fold(Self::default(), |sum, count| Self {
+            requests: sum.requests + count.requests,
+            affected: sum.affected + count.affected,
+        })
     }
 }

@@ -10,10 +10,10 @@ use counts::{Series, Service, Table, Tally};
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::causes::felt_millis;
-use crate::diagnosis::TOGETHER;
+use crate::constants::{BASELINE_MIN, SEARCHED, SPANS_MIN, TOGETHER};
 use crate::drops::{has_moved, traffic_drop};
 use crate::history::{Cell, History, Scope};
-use crate::{SEARCHED, silence};
+use crate::silence;
 use comparison::MINUTE;
 
 /// The log-likelihood ratio for a single operation. With independent requests, chance reaches it about once in two months.
@@ -27,8 +27,6 @@ const MEDIAN_FACTOR: f64 = 1.4;
 const MEDIAN_ADDED_MILLIS: f64 = 250.0;
 /// Queues exist to absorb a wait of this many milliseconds.
 const LAG_MIN: f64 = 10_000.0;
-/// In minutes. A young change is also tested against a short baseline, so that an earlier incident does not hide it.
-pub(crate) const BASELINE_MIN: usize = 5;
 const SHORT_BASELINE: usize = 15;
 const YOUNG: usize = 8;
 /// Episodes with this many healthy minutes between them are not one anomaly.
@@ -37,8 +35,6 @@ const APART: usize = 8;
 /// a change of their own.
 const DRIFT_FACTOR: f64 = 3.0;
 const STEP_FACTOR: f64 = 2.0;
-/// A baseline needs this many spans.
-pub(crate) const SPANS_MIN: f64 = 10.0;
 pub(crate) const ANOMALIES_MAX: usize = 200;
 
 #[derive(Clone, Copy)]

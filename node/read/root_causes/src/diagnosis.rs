@@ -15,10 +15,11 @@ use crate::absence::{absences, has_entries};
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Cause, Note, NoteKind};
 use crate::attribution::{Round, SAMPLED_HITS_MIN};
+use crate::constants::{SCANNED_SPANS, TOGETHER};
 use crate::history::{Cell, History, Scope};
-use crate::sampling::{SCANNED_SPANS, add_details, count, observe};
+use crate::question::{scan, search_for, seconds_between};
+use crate::sampling::{add_details, count, observe};
 use crate::seasonality::{EarlierDays, SEASONAL};
-use crate::{scan, search_for, seconds_between};
 use comparison::SECOND;
 use comparison::answer::{Kind, Sides, rounded};
 use comparison::conditions::any_of;
@@ -26,8 +27,6 @@ use comparison::findings::{number, short};
 use comparison::scan::{Scan, Stride};
 use comparison::store::Store;
 
-/// Anomalies that begin within this many seconds may have one cause.
-pub(crate) const TOGETHER: u64 = 180;
 const ROUNDS_MAX: usize = 3;
 /// A round reads at least about this many spans of each side, and at most that many.
 const SPANS_MIN: u64 = SCANNED_SPANS / 2;

@@ -1,24 +1,12 @@
 //! The time of an incident that is over, which no later baseline includes. All times are unix seconds.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
-use serde::{Deserialize, Serialize};
-
 use crate::anomaly::Anomaly;
-use crate::detection::BASELINE_MIN;
-use crate::history::History;
+use crate::constants::BASELINE_MIN;
+use crate::history::{Disturbance, History};
 use comparison::SECOND;
 use comparison::facts::Requests;
-
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Disturbance {
-    pub(crate) environment: String,
-    /// The services whose errors and latency it has changed. It may have changed the traffic of any.
-    pub(crate) services: BTreeSet<String>,
-    /// Whole minutes.
-    pub(crate) time: Range<u64>,
-}
 
 impl History {
     /// The disturbed times of one service, or of any in the environment.

@@ -8,10 +8,10 @@ use counts::Series;
 
 use crate::absence::NONE;
 use crate::anomaly::{Anomaly, Harm};
-use crate::detection::{BASELINE_MIN, SPANS_MIN};
+use crate::constants::{BASELINE, BASELINE_MIN, SEARCHED, SPANS_MIN, STEADY};
 use crate::history::{Cell, History, Scope};
-use crate::traffic::{STEADY, Traffic};
-use crate::{BASELINE, SEARCHED, seconds_between};
+use crate::question::seconds_between;
+use crate::traffic::Traffic;
 use comparison::{MINUTE, SECOND};
 
 /// An operation that has paused for this many minutes in all is a job.

@@ -12,8 +12,9 @@ use counts::definitions::ENVIRONMENT;
 
 use crate::absence::Absence;
 use crate::answer::{Cause, Changes};
-use crate::causes::CAUSES_MAX;
-use crate::{LEVEL, Observed, TRACES_MIN, without_cause};
+use crate::comparing::without_cause;
+use crate::constants::{CAUSES_MAX, LEVEL, TRACES_MIN};
+use crate::observed::Observed;
 use comparison::answer::{Outcome, Sides, rounded};
 use comparison::conditions::{all_of, resource_condition};
 use comparison::facts::{Request, Requests};

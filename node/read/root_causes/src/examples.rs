@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hashbrown::HashMap;
 use model::TraceId;
 
-use crate::fallout::hits;
+use crate::answer::hits;
 use comparison::answer::Sides;
 use comparison::facts::{Measure, Request, Requests};
 use comparison::findings::Effect;

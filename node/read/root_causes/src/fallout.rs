@@ -14,8 +14,9 @@ use conventions::has_given_up;
 use hashbrown::HashMap;
 use model::TraceId;
 
-use crate::causes::Evidence;
-use crate::{Observed, Windows};
+use crate::answer::hits;
+use crate::observed::Observed;
+use crate::question::Windows;
 use comparison::facts::{Measure, Request};
 use comparison::findings::Effect;
 use comparison::statistics::{Count, weighted_quantile};
@@ -36,9 +37,34 @@ const SILENT_AFTER: u64 = 3 * SECOND;
 /// A pod that has been silent for this long before the onset has ended earlier.
 const ENDED_BEFORE: u64 = 60 * SECOND;
 
-/// The requests that reach the limit.
-pub(crate) fn hits<'a>(effect: &'a Effect<'a>) -> impl Iterator<Item = &'a Request> {
-    effect.hits.iter().map(|at| effect.difference.table.requests[*at])
+/// A difference that may be a cause.
+pub(crate) struct Evidence<'a> {
+    pub(crate) effect: &'a Effect<'a>,
+    /// The share of the window's time that it added, or of the window's traces that it made fail.
+    pub(crate) impact: f64,
+    /// The service whose spans show it.
+    pub(crate) service: &'a str,
+    /// The other service that may be at fault: the caller of a slow link, or the peer of slow or failing calls.
+    pub(crate) other: Option<&'a str>,
+    /// The time that it added to all requests together.
+    pub(crate) millis: f64,
+    /// For calls that fail at a lowered timeout: its milliseconds, and those that the calls usually take.
+    pub(crate) timeout: Option<[f64; 2]>,
+    /// Whether a link is slow because its callee is busy.
+    pub(crate) is_queueing: bool,
+    /// The differences that follow from it.
+    pub(crate) fallout: Vec<&'a Effect<'a>>,
+}
+
+impl<'a> Evidence<'a> {
+    /// The service for which the affected requests wait, without showing why it is late.
+    pub(crate) fn awaited(&self) -> Option<&'a str> {
+        match self.effect.measure {
+            Measure::Lag => Some(self.service),
+            Measure::Transit if self.is_queueing => Some(self.service),
+            _ => timed_out(self.effect).filter(|_| self.timeout.is_none()),
+        }
+    }
 }
 
 /// The callee for which a failed call has stopped waiting.

@@ -7,13 +7,10 @@
 //! full. All times are unix seconds.
 
 use counts::Series;
-use serde::{Deserialize, Serialize};
 
 use crate::anomaly::{Anomaly, Harm};
-use crate::history::{Cell, History, Scope};
-use crate::traffic::{MISSING_MIN, STEADY};
-use crate::watch::STALE;
-use crate::{BASELINE, SEARCHED};
+use crate::constants::{BASELINE, MISSING_MIN, SEARCHED, STALE, STEADY};
+use crate::history::{Cell, Gap, History, Scope};
 use comparison::{MINUTE, SECOND};
 
 /// A shorter gap is never taken for a drop in traffic.
@@ -27,18 +24,6 @@ const BATCHED: u64 = 45;
 const SAME_ONSET: u64 = 120;
 /// Requests have stopped once their gap has stayed in place for this long.
 pub(crate) const CONFIRMED: u64 = 120;
-
-/// The latest time of a service or an operation, in which most of its usual requests are missing.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Gap {
-    pub(crate) scope: Scope,
-    pub(crate) since: u64,
-    /// The time of the run that first saw it begin at `since`.
-    pub(crate) noted: u64,
-    /// Whether `since` keeps pace with the clock.
-    pub(crate) is_late: bool,
-}
 
 /// The beginning of a gap, as one history shows it.
 struct Estimate {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::answer::Cause;
-use crate::diagnosis::TOGETHER;
+use crate::constants::TOGETHER;
 use crate::report::EFFECTS_MAX;
 use comparison::answer::Kind;
 

@@ -6,19 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
-use counts::definitions::CONSUMER;
 use counts::{Breakdown, Key, Plan, Series, Service, Sum, Table, Tally, bucket_nanos};
-use model::weight::{ONE, Schedule};
+use model::weight::Schedule;
 use query::SearchPlan;
 use serde::{Deserialize, Serialize};
 
-use crate::disturbance::Disturbance;
-use crate::gaps::Gap;
-use crate::sampling::{SCANNED_SPANS, observe};
-use crate::unfinished::running_requests;
-use crate::{Question, search_for};
+use crate::question::search_for;
 use comparison::conditions::{SERVICE, all_of, is_unnamed, may_be, operation_is, resource_condition, service_is};
-use comparison::facts::{Measure, Operation};
+use comparison::facts::Operation;
 use comparison::store::Store;
 use comparison::{MINUTE, SECOND};
 
@@ -26,11 +21,9 @@ use comparison::{MINUTE, SECOND};
 pub(crate) const RECENT: u64 = 135 * 60;
 /// Counts tell what is usual once this many minutes have requests.
 pub(crate) const KNOWN_MINUTES: usize = 15;
-/// Each environment needs a sample of its own, so lags are read for those with the most messages.
-const LAG_ENVIRONMENTS_MAX: usize = 3;
 
 /// Unreadable spans of these last minutes look like a drop in traffic.
-const LATEST_MINUTES: u64 = 5;
+pub(crate) const LATEST_MINUTES: u64 = 5;
 
 /// Up to this many services are read one by one, each from its part of the summaries.
 const SERVICES_MAX: usize = 4;
@@ -126,6 +119,27 @@ pub(crate) fn is_counted_as(counted: &str, sampled: &str) -> bool {
     conventions::is_named_by(counted, sampled) || (counted.is_empty() && comparison::conditions::may_be_cut(sampled))
 }
 
+/// The latest time of a service or an operation, in which most of its usual requests are missing.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Gap {
+    pub(crate) scope: Scope,
+    pub(crate) since: u64,
+    /// The time of the run that first saw it begin at `since`.
+    pub(crate) noted: u64,
+    /// Whether `since` keeps pace with the clock.
+    pub(crate) is_late: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Disturbance {
+    pub(crate) environment: String,
+    /// The services whose errors and latency it has changed. It may have changed the traffic of any.
+    pub(crate) services: BTreeSet<String>,
+    /// Whole minutes.
+    pub(crate) time: Range<u64>,
+}
+
 pub(crate) struct History {
     /// A whole minute.
     pub(crate) start: u64,
@@ -147,28 +161,6 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// With the requests that are estimated to be still running.
-    pub(crate) async fn recent<S: Store>(store: &S, end: u64) -> Result<Self, S::Error> {
-        let partial_reads = store.partial_reads();
-        let mut history = Self::read(store, end.saturating_sub(RECENT)..end, &[], true).await?;
-        if store.partial_reads() > partial_reads {
-            let partial_reads = store.partial_reads();
-            let latest = (end / 60).saturating_sub(LATEST_MINUTES);
-            store.counts(plan(latest, LATEST_MINUTES + 1, 1)).await?;
-            history.whole_from = if store.partial_reads() > partial_reads {
-                end
-            } else {
-                latest * 60
-            };
-        }
-        let completing = store.compute(move || {
-            let running = Table::from_iter(running_requests(&history));
-            history.operations.add(running);
-            history
-        });
-        completing.await
-    }
-
     /// The most requests that one span can stand for from this time on, if it stood for `weight` then.
     pub(crate) fn heaviest_since(&self, unix_seconds: u64, weight: f64) -> f64 {
         self.ingest_rates
@@ -204,7 +196,7 @@ impl History {
     }
 
     /// Reads at least these services, or all if none is named.
-    async fn read<S: Store>(
+    pub(crate) async fn read<S: Store>(
         store: &S,
         time: Range<u64>,
         services: &[String],
@@ -279,46 +271,6 @@ impl History {
             }
         });
         building.await
-    }
-
-    /// A wait lies between two spans, so no summary has it. It is taken from a sample of the traces with consumers.
-    pub(crate) async fn add_lags<S: Store>(&mut self, store: &S) -> Result<(), S::Error> {
-        let mut environments: BTreeMap<&str, (u64, BTreeSet<&Service>)> = BTreeMap::new();
-        for series in self.operations.series().filter(|series| series.key.kind == CONSUMER) {
-            let (spans, services) = environments.entry(series.key.service.environment()).or_default();
-            *spans += series.total().spans;
-            services.insert(&series.key.service);
-        }
-        let (mut environments, mut cells) = (Vec::from_iter(environments), Vec::new());
-        environments.sort_by_key(|(_, (spans, _))| std::cmp::Reverse(*spans));
-        environments.truncate(LAG_ENVIRONMENTS_MAX);
-        for (environment, (_, services)) in environments {
-            let question = Question {
-                search: Some(search_for(&self.selecting(environment, "kind = consumer"))?),
-                start_unix_nanos: None,
-                end_unix_nanos: self.end * SECOND,
-                ago: None,
-                now_unix_nanos: self.end * SECOND,
-            };
-            let scans = question.strided(store, SCANNED_SPANS / 4);
-            let all = &observe(store, store.sample(&scans).await?, &scans).await?.requests;
-            cells.extend(all.rows.iter().filter_map(|row| {
-                let (operation, nanos) = (all.operation_of(row), (all.value_of(row, Measure::Lag)? * 1e6) as i64);
-                let service: &Service = services.iter().find(|service| service.name() == operation.service)?;
-                let key = Key {
-                    service: service.clone(),
-                    kind: CONSUMER,
-                    name: operation.name.as_str().into(),
-                    ..Key::default()
-                };
-                let taken = row.start_unix_nanos.saturating_add_signed(nanos) / SECOND;
-                (self.start..self.end)
-                    .contains(&taken)
-                    .then(|| (key, self.minute_of(taken) as u32, Tally::of(nanos, false, ONE)))
-            }));
-        }
-        self.lags = Some(Table::from_iter(cells));
-        Ok(())
     }
 
     pub(crate) fn has_other_environments(&self, environment: &str) -> bool {

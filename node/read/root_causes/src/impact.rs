@@ -13,10 +13,10 @@ use counts::{ExactSteps, Plan, Table, first_nanos_reaching};
 use serde::{Deserialize, Serialize};
 
 use crate::anomaly::{Anomaly, Harm};
-use crate::chart::Chart;
+use crate::chart::{Chart, RequestCount};
+use crate::constants::SCANNED_SPANS;
 use crate::history::{Cell, History, Scope, plan};
-use crate::sampling::SCANNED_SPANS;
-use crate::seconds_between;
+use crate::question::seconds_between;
 use comparison::SECOND;
 use comparison::conditions::{all_of, any_of, operation_is};
 use comparison::store::Store;
@@ -25,24 +25,6 @@ use comparison::store::Store;
 const BOUNDARY_SPANS_MAX: u64 = 4 * SCANNED_SPANS;
 /// A filter names no more operations, so that it fits into a link.
 const OPERATIONS_MAX: usize = 20;
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RequestCount {
-    /// The requests to the affected operations. After a drop in traffic, those that were expected.
-    pub requests: u64,
-    /// The part of them that failed, was slow, waited or was missing.
-    pub affected: u64,
-}
-
-impl Sum for RequestCount {
-    fn sum<I: Iterator<Item = Self>>(counts: I) -> Self {
-        counts.fold(Self::default(), |sum, count| Self {
-            requests: sum.requests + count.requests,
-            affected: sum.affected + count.affected,
-        })
-    }
-}
 
 impl RequestCount {
     fn rounded(requests: f64, affected: f64) -> Self {

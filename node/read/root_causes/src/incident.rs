@@ -7,14 +7,12 @@ use std::mem::take;
 
 use serde::{Deserialize, Serialize};
 
-use crate::BASELINE;
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Cause, Symptom};
 use crate::chart::Chart;
+use crate::constants::{BASELINE, TOGETHER};
 use crate::detection::ANOMALIES_MAX;
-use crate::diagnosis::TOGETHER;
-use crate::disturbance::Disturbance;
-use crate::history::{History, Scope};
+use crate::history::{Disturbance, History, Scope};
 use crate::impact::{Impact, Measurement, Suffering};
 use crate::repeats::{HitTraces, repeated_shares};
 use crate::rollouts::{Rollout, add_rollouts};

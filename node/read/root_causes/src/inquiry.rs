@@ -15,27 +15,27 @@ use std::sync::Arc;
 
 use counts::Service;
 use counts::definitions::{ENVIRONMENT, NAMESPACE};
-use query::SearchPlan;
-use query::budget::Budget;
 use query::field::Field;
-use query::trace_reader::TraceReader;
 
 use crate::absence::{Absence, absences, unexported};
 use crate::anomaly::{Anomaly, Harm, SILENT};
 use crate::answer::{Cause, Changes, Findings, NoteKind};
-use crate::causes::CAUSES_MAX;
+use crate::constants::{CAUSES_MAX, SCANNED_SPANS, TOGETHER, TRACES_MIN};
 use crate::detection::detect;
-use crate::diagnosis::{Diagnoser, TOGETHER};
+use crate::diagnosis::Diagnoser;
 use crate::environments::{self, Survey};
-use crate::gaps::{CONFIRMED, Gap};
-use crate::history::History;
+use crate::gaps::CONFIRMED;
+use crate::grouping;
+use crate::history::{Gap, History};
+use crate::observed::Observed;
 use crate::pending::pending_changes;
+use crate::question::Question;
 use crate::ranking::NOTES_MAX;
-use crate::sampling::{SCANNED_SPANS, add_details, count, observe_environments, sample};
+use crate::sampling::{add_details, count, observe_environments, sample};
+use crate::search_filter::{matches, may_concern};
 use crate::seasonality::{EarlierDays, SEASONAL};
 use crate::traffic::{Environments, STEP, Traffic};
-use crate::watch::Purpose;
-use crate::{Observed, Question, TRACES_MIN, Watch, grouping};
+use crate::watch::{Purpose, Watch};
 use comparison::SECOND;
 use comparison::answer::{Outcome, Verdict};
 use comparison::details::CLUES_MAX;
@@ -471,28 +471,6 @@ fn entry_environments(parts: &[Observed]) -> Vec<Environments> {
         [_] => vec![Environments::new()],
         _ => parts.iter().map(of_part).collect(),
     }
-}
-
-/// Errors and latency may have their cause in any service, but a drop in traffic concerns only its own.
-pub(crate) fn may_concern<S: Store>(search: Option<&SearchPlan>, anomaly: &Anomaly, history: &History) -> bool {
-    let Some(search) = search.filter(|_| anomaly.harm == Harm::Absence) else {
-        return true;
-    };
-    history
-        .services
-        .iter()
-        .any(|service| service.name() == anomaly.scope.service && matches::<S>(search, service))
-}
-
-/// Whether a search on the attributes of services selects this one.
-pub(crate) fn matches<S: Store>(search: &SearchPlan, service: &Service) -> bool {
-    service.as_span().is_ok_and(|span| {
-        let chunk = S::chunk_of(&span);
-        let budget = Budget::default();
-        TraceReader::new(&chunk, &budget)
-            .matches(search)
-            .is_ok_and(|rows| rows == [true])
-    })
 }
 
 /// Whether the window is expensive to read, and has nothing before it to be compared with.

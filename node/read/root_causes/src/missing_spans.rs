@@ -9,12 +9,11 @@ use counts::{Breakdown, HOUR_MINUTES, Plan, Scanning, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::anomaly::{Anomaly, Harm};
+use crate::constants::{BASELINE, MISSING_MIN, SEARCHED};
 use crate::drops::{has_moved, was_steady};
 use crate::history::{Cell, History, Scope, plan};
 use crate::pending::read_calls;
 use crate::seasonality::EarlierDays;
-use crate::traffic::MISSING_MIN;
-use crate::{BASELINE, SEARCHED};
 use comparison::SECOND;
 use comparison::store::Store;
 

@@ -8,7 +8,7 @@ use counts::{Breakdown, Key, Peer, Plan, Table};
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::Cause;
-use crate::diagnosis::TOGETHER;
+use crate::constants::TOGETHER;
 use crate::history::{Cell, History, Scope, plan};
 use comparison::store::Store;
 

@@ -6,8 +6,8 @@ use counts::Service;
 
 use crate::absence::Absence;
 use crate::answer::{Cause, Changes, Note, NoteKind};
-use crate::causes::CAUSES_MAX;
-use crate::{NO_BASELINE, Windows};
+use crate::constants::{CAUSES_MAX, NO_BASELINE};
+use crate::question::Windows;
 use comparison::answer::{Kind, Outcome, Verdict, rounded};
 use comparison::scan::Sample;
 use comparison::{MINUTE, SECOND};

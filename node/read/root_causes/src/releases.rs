@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use query::source::TimeRange;
 
-use crate::answer::{Hits, Note, NoteKind};
-use crate::fallout::hits;
+use crate::answer::{Hits, Note, NoteKind, hits};
 use comparison::facts::{Request, Requests};
 use comparison::findings::Effect;
 use comparison::statistics::{Count, fisher};

@@ -1,12 +1,13 @@
 //! Makes the causes of an answer, each with its time, place, way to the users and effects.
 
-use crate::fallout::{hits, silent_pods};
-use crate::{Observed, Windows};
+use crate::answer::{Cause, Note, NoteKind, Symptom, hits};
+use crate::fallout::silent_pods;
+use crate::observed::Observed;
+use crate::question::Windows;
 use std::collections::BTreeMap;
 
 use hashbrown::HashSet;
 
-use crate::answer::{Cause, Note, NoteKind, Symptom};
 use crate::causes::{Suspect, is_saving};
 use crate::examples::examples;
 use crate::onset::Timeline;

@@ -6,9 +6,12 @@ use query::links::{DISTANCE_NANOS, ends_of};
 use query::source::TimeRange;
 
 use crate::answer::Cause;
+use crate::constants::REQUESTS_MAX;
+use crate::observed::Observed;
+use crate::question::Question;
 use crate::releases::Releases;
 use crate::traffic::{Environments, Traffic};
-use crate::{Observed, Question, REQUESTS_MAX, environments, peers};
+use crate::{environments, peers};
 use comparison::details::{CLUES_MAX, Clue};
 use comparison::facts::Requests;
 use comparison::scan::{Sample, Scan};
@@ -17,8 +20,6 @@ use comparison::{MINUTE, between};
 
 /// A scan with a stride is repeated with a shorter one if it finds fewer requests.
 const SAMPLED_MIN: usize = REQUESTS_MAX * 2 / 5;
-/// The spans of blocks that a scan reads at first: a dozen row groups.
-pub(crate) const SCANNED_SPANS: u64 = 768 << 10;
 /// The first sampling level to try. [`SCANNED_SPANS`] fill a sample at it if one in twenty begins a request.
 const LIKELY_LEVEL: u32 = 2;
 

@@ -8,8 +8,8 @@ use std::ops::Range;
 use counts::Key;
 
 use crate::anomaly::{Anomaly, Harm};
+use crate::constants::STEADY;
 use crate::history::{Cell, History, KNOWN_MINUTES};
-use crate::traffic::STEADY;
 use comparison::store::Store;
 
 /// The end of a message about a seasonal change.

@@ -4,8 +4,8 @@
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::Cause;
+use crate::constants::MISSING_MIN;
 use crate::history::{Cell, History};
-use crate::traffic::MISSING_MIN;
 
 const REASON: &str = "either the traffic or its export has stopped";
 

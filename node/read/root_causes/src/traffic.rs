@@ -7,8 +7,9 @@ use std::sync::Arc;
 use model::weight::Schedule;
 use query::source::TimeRange;
 
+use crate::constants::{BASELINE, MISSING_MIN, STEADY};
 use crate::history::{Cell, plan};
-use crate::{BASELINE, Observed};
+use crate::observed::Observed;
 use comparison::statistics::Moments;
 use comparison::{MINUTE, SECOND, between};
 
@@ -19,10 +20,6 @@ const STEPS_MAX: u64 = 1_200;
 const BY_MINUTE_MAX: u64 = 6 * 60 * MINUTE;
 /// Requests have fallen far if at most this share of them is left.
 const LEFT: f64 = 0.2;
-/// Requests were steady if no part of the baseline had less than this share of the mean.
-pub(crate) const STEADY: f64 = 0.3;
-/// This many sampled requests have to be missing, for at least this long, after a baseline of at least that long.
-pub(crate) const MISSING_MIN: f64 = 25.0;
 const FALLEN_MIN: u64 = 20 * SECOND;
 const BASELINE_MIN: u64 = 30 * SECOND;
 /// A pause in the baseline counts from this length on, however long the requests have been missing now.

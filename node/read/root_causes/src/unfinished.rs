@@ -4,17 +4,42 @@
 //! rejected at once. So the requests that still run are estimated, and counted as neither failed nor slow. An anomaly whose own hits
 //! are long has [its own rule](super::anomaly::Anomaly::has_ended). All times are unix seconds.
 
-use counts::{Key, Series, Tally, bucket_nanos};
+use comparison::store::Store;
+use counts::{Key, Series, Table, Tally, bucket_nanos};
 
-use crate::history::{History, KNOWN_MINUTES};
+use crate::history::{History, KNOWN_MINUTES, LATEST_MINUTES, RECENT, plan};
 
 /// Shorter requests are hardly later than their export anyway.
 const RUNNING_NANOS_MIN: f64 = 1e9;
 /// A minute is finished once this share of its requests has usually ended.
 const FINISHED: f64 = 0.99;
 
+impl History {
+    /// With the requests that are estimated to be still running.
+    pub(crate) async fn recent<S: Store>(store: &S, end: u64) -> Result<Self, S::Error> {
+        let partial_reads = store.partial_reads();
+        let mut history = Self::read(store, end.saturating_sub(RECENT)..end, &[], true).await?;
+        if store.partial_reads() > partial_reads {
+            let partial_reads = store.partial_reads();
+            let latest = (end / 60).saturating_sub(LATEST_MINUTES);
+            store.counts(plan(latest, LATEST_MINUTES + 1, 1)).await?;
+            history.whole_from = if store.partial_reads() > partial_reads {
+                end
+            } else {
+                latest * 60
+            };
+        }
+        let completing = store.compute(move || {
+            let running = Table::from_iter(running_requests(&history));
+            history.operations.add(running);
+            history
+        });
+        completing.await
+    }
+}
+
 /// The cells of the requests that still run.
-pub(crate) fn running_requests(history: &History) -> impl Iterator<Item = (Key, u32, Tally)> {
+fn running_requests(history: &History) -> impl Iterator<Item = (Key, u32, Tally)> {
     history.operations.series().flat_map(|series| {
         let cells = running_in(history, &series).unwrap_or_default();
         cells

@@ -23,19 +23,18 @@ use crate::all_clear::Baseline;
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Cause, Findings, Note};
 use crate::attribution::BRIEF;
-use crate::detection::{ANOMALIES_MAX, BASELINE_MIN, detect};
-use crate::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
-use crate::disturbance::Disturbance;
-use crate::gaps::{CONFIRMED, Gap};
-use crate::history::{History, RECENT, Scope};
+use crate::constants::{BASELINE, BASELINE_MIN, SCANNED_SPANS, SEARCHED, STALE, TOGETHER};
+use crate::detection::{ANOMALIES_MAX, detect};
+use crate::diagnosis::{Diagnoser, Diagnosis};
+use crate::gaps::CONFIRMED;
+use crate::history::{Disturbance, Gap, History, RECENT, Scope};
 use crate::incident::Incident;
-use crate::inquiry::may_concern;
 use crate::missing_spans::{self, SilentService};
 use crate::pending::pending_changes;
+use crate::question::seconds_between;
 use crate::ranking::NOTES_MAX;
 use crate::repeats::HitTraces;
-use crate::sampling::SCANNED_SPANS;
-use crate::{BASELINE, SEARCHED, seconds_between};
+use crate::search_filter::may_concern;
 use comparison::SECOND;
 use comparison::answer::Kind;
 use comparison::store::Store;
@@ -51,8 +50,6 @@ const LAGS_EVERY: u64 = 211;
 const SMALL_CELLS: usize = 5_000;
 /// Blocks alone do not tell a small store: a busy tenant may be new, or have most of its spans in memory.
 const SMALL_SPANS_PER_MINUTE: u64 = 6_000;
-/// A watch that was not advanced for this long says nothing about the present.
-pub(crate) const STALE: u64 = 600;
 /// Incidents of errors count apart from the others, so that many slow services hide no outage.
 const INCIDENTS_MAX: usize = 10;
 const DISTURBANCES_MAX: usize = 100;

@@ -1,7 +1,8 @@
 //! The title, the summary and the message of a cause that traces show.
 
 use crate::anomaly::Harm;
-use crate::causes::{Evidence, longest_lag};
+use crate::causes::longest_lag;
+use crate::fallout::Evidence;
 use comparison::facts::{Measure, Requests};
 use comparison::findings::{number, short};
 

@@ -12,7 +12,7 @@ use crate::caches::Caches;
 use crate::chunk::row_group::FetchContext;
 use crate::distributed::remote_scan::RemoteScanners;
 use crate::distributed::scanner_pool::PoolUse;
-use crate::execute::fair_scheduler::FairScheduler;
+use crate::fair_scheduler::FairScheduler;
 
 /// Limits and shared resources of one query.
 #[derive(Debug, Clone)]

@@ -9,7 +9,6 @@ pub mod copies;
 pub(crate) mod driver;
 pub mod executor;
 pub mod exemplars;
-pub mod fair_scheduler;
 pub(crate) mod operator;
 pub mod scan;
 pub(crate) mod split_traces;

@@ -42,7 +42,7 @@ pub(crate) fn assert_contains(text: &str, part: &str) {
 
 /// Three blocks, one of each format, that hold the same four spans in two row groups.
 fn tempo_bucket(bucket: &Path, tenant: &str) {
-    let seeds = Path::new(env!("CARGO_MANIFEST_DIR")).join("../cli/migrate/fuzz/corpus/tempo_block");
+    let seeds = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ingest/migrate/fuzz/corpus/tempo_block");
     for format in [3, 4, 5] {
         let block = bucket.join(format!("{tenant}/block-{format}"));
         std::fs::create_dir_all(&block).unwrap();

@@ -68,7 +68,7 @@ impl Client {
             Body::Forwarded(question) => self.http.post(url).body(question.clone()),
             Body::Call(message) => {
                 let call = self.grpc.post(url).header("content-type", "application/grpc");
-                call.body(compat::jaeger::grpc::frame(message))
+                call.body(wire::grpc::frame(message))
             }
         };
         let builder = request

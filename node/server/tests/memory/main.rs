@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use context::NodeContext;
 use datastore::Node;
+use model::shared_memory::SharedMemory;
 use ports::app::App;
 use process::clock::SystemClock;
-use query::budget::SharedMemory;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;

@@ -495,7 +495,7 @@ pub(crate) async fn declared_routes(client: &Client) -> BTreeSet<String> {
     let tools: Value = serde_json::from_str(&client.text(&Request::mcp("", "tools/list", json!({}))).await).unwrap();
     let tools = tools["result"]["tools"].as_array().unwrap().iter();
     routes.extend(tools.map(|tool| tool["name"].as_str().unwrap().to_owned()));
-    let methods = include_str!("../../../ingest/wire/proto/tempo.proto")
+    let methods = include_str!("../../../base/wire/proto/tempo.proto")
         .split(" rpc ")
         .skip(1);
     routes.extend(methods.map(|rest| rest.split('(').next().unwrap().to_owned()));

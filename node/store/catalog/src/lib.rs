@@ -78,6 +78,11 @@ pub struct GroupKey {
 }
 
 impl GroupKey {
+    /// The part number under which this generation has its notices.
+    pub fn notice_part(self) -> u64 {
+        (u64::from(self.shard.0) << 32) | self.generation.0
+    }
+
     /// Whether traces of the generation `former` may continue in this one. A generation has a higher number than every
     /// generation whose hashes it takes over, whatever their shards. Gives false positives for other hash ranges.
     pub fn may_follow(self, former: GroupKey) -> bool {

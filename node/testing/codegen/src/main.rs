@@ -14,7 +14,7 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 fn main() -> ExitCode {
-    let wire = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ingest/wire");
+    let wire = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../base/wire");
     let set = protox::compile(["tempo.proto"], [wire.join("proto")]).unwrap();
     let mut expected = rust(&set);
     expected.insert("tables.rs".to_owned(), tables(&set));

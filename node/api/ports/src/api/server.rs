@@ -152,7 +152,7 @@ async fn answer_call(api: Arc<Api>, request: Request<Received>) -> Response<ApiB
     // The message is decompressed by now.
     head.headers.remove("grpc-encoding");
     let mark = consistency::mark(&head.headers);
-    let request = Request::from_parts(head, Full::new(Bytes::from(::compat::jaeger::grpc::frame(&message))));
+    let request = Request::from_parts(head, Full::new(Bytes::from(wire::grpc::frame(&message))));
     let trailers = streaming::Trailers::default();
     let mut service = StreamingQuerierServer::new(streaming::Streaming::new(api, Arc::clone(&trailers)));
     let with_trailers = move |mut frame: Frame<Bytes>| {

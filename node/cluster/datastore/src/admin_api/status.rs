@@ -20,10 +20,9 @@ use model::NodeId;
 
 use super::Admin;
 use crate::membership::members::restarting_nodes;
-use crate::membership::replica_lag;
 use crate::saved::marker::tenants_with_records;
-use crate::storage::{bucket_watch, overdue};
-use backend::admin::DiskUsage;
+use crate::storage::{bucket_watch, overdue, replica_lag};
+use admin_protocol::DiskUsage;
 use peer::PeerTransport;
 use peer::call::GetDiskUsage;
 

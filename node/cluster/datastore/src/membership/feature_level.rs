@@ -42,7 +42,7 @@ impl RingClient {
 }
 
 /// Raises the ring to [`OLDEST_PEER`] while this node leads it, and names the members that prevent that. Ends at that level.
-pub(super) async fn raise_to_oldest(ring: Arc<RingClient>, notices: Arc<Notices>) {
+pub(crate) async fn raise_to_oldest(ring: Arc<RingClient>, notices: Arc<Notices>) {
     while !has_oldest_level(&ring.ring_view().state) {
         let notice = blocked_notice(&ring);
         if notice.is_none() && ring.group().is_leader() {

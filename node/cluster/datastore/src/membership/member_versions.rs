@@ -32,7 +32,7 @@ struct ReportedVersion {
 }
 
 /// Keeps the notice up to date. Ends when the cluster has enabled this program's feature level.
-pub(super) async fn watch(ring: Arc<RingClient>, peers: PeerTransport, notices: Arc<Notices>) {
+pub(crate) async fn watch(ring: Arc<RingClient>, peers: PeerTransport, notices: Arc<Notices>) {
     let mut reported = BTreeMap::<NodeId, ReportedVersion>::new();
     while let Some(members) = members_to_upgrade(&ring) {
         reported.retain(|id, _| members.iter().any(|member| member.id == *id));

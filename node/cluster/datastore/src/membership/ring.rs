@@ -20,7 +20,6 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use wal::WalError;
 
-use super::bootstrap::RING_IS_DAMAGED;
 use super::clocks::{Clocks, are_close, nanos};
 use crate::View;
 use backend::api_error::ApiError;
@@ -28,6 +27,11 @@ use peer::PeerTransport;
 use peer::call::{Call, CallError, Propose, RingIndex};
 use process::sleep_unless_stopped;
 
+/// Recovery advice for when this node cannot take part in the ring any more.
+pub(crate) const RING_IS_DAMAGED: &str = "the ring's part of the log is damaged on this disk, so this node must not \
+    vote any more. If other nodes are running: run `vivace admin remove NAME --lost` against one of them, and start \
+    this node with an empty data directory. If it was the only node: make a new data directory from the object store \
+    with `vivace catalog rebuild`, start a node on it, then recover the unflushed spans with `vivace salvage`";
 /// The ring's time must advance at least once a minute, or retention does not trust it. Every voter reports its own
 /// clock at the same interval.
 const TICK: Duration = Duration::from_secs(30);

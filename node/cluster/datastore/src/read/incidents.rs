@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::query_snapshot::Steps;
 use super::reader::Reader;
-use crate::Background;
+use crate::background::Background;
 use crate::storage::tenant_deletion;
 
 const NOTICE: &str = "incidents";

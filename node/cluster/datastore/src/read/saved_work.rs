@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, OnceCell, OwnedMutexGuard};
 use tokio::time::{Instant, sleep};
 
 use super::reader::Reader;
-use crate::Background;
+use crate::background::Background;
 use crate::membership::ring::RingClient;
 use crate::saved::files::{Files, Loaded};
 use crate::saved::index::{Editor, Index, expiry};

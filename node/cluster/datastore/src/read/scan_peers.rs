@@ -7,7 +7,6 @@
 //! Invariants: a node that has just failed or was too slow gets no remote scans
 //! for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::distributed::remote_scan`]).
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +15,12 @@ use consensus::ring::{NodeState, RingView};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use model::{BlockId, Clock, NodeId};
-use parking_lot::Mutex;
 use query::budget::Limits;
 use search::distributed::remote_scan::RemoteScanners;
 use search::distributed::scanner_pool::PoolUse;
 
 use crate::membership::members::restarting_nodes;
+use crate::membership::peer_backoff::PeerBackoff;
 use crate::storage::peer_copies;
 use peer::PeerTransport;
 use peer::call::{CallError, RemoteScan};
@@ -30,29 +29,6 @@ use peer::call::{CallError, RemoteScan};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout once the query has no other work: scanning locally is then faster than waiting.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a failed peer gets no remote scans.
-const BACKOFF: Duration = Duration::from_secs(30);
-
-/// The peers that failed, and when their backoff ends.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct PeerBackoff(Arc<Mutex<HashMap<NodeId, Duration>>>);
-
-impl PeerBackoff {
-    pub(crate) fn start(&self, node: NodeId, now: Duration) {
-        tracing::debug!(%node, "a peer failed a scan or a read; backing off");
-        self.0.lock().insert(node, now + BACKOFF);
-    }
-
-    pub(crate) fn holds(&self, node: NodeId, now: Duration) -> bool {
-        self.0.lock().get(&node).is_some_and(|until| *until > now)
-    }
-
-    fn backed_off(&self, now: Duration) -> Vec<NodeId> {
-        let mut backoff = self.0.lock();
-        backoff.retain(|_, until| *until > now);
-        backoff.keys().copied().collect()
-    }
-}
 
 /// The nodes and scanners that share the work on one query.
 pub(crate) struct ScanPeers {

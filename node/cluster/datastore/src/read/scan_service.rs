@@ -62,7 +62,7 @@ impl Reader {
         let tenants = [query.tenant.clone()];
         let (context, _cancel) = self.context(&tenants, query.view.clone(), limits);
         let view = Arc::clone(self.ring.ring_view().state.catalog.view());
-        let response = search::distributed::remote_worker::run((query, source), view, hidden, &context).await?;
+        let response = search::workers::remote_worker::run((query, source), view, hidden, &context).await?;
         self.node_context
             .metrics
             .row_groups_for_others
@@ -89,7 +89,7 @@ impl Reader {
         };
         let gap = std::mem::take(&mut snapshot.missing);
         let (context, _cancel) = self.context(std::slice::from_ref(&query.tenant), query.view, query.limits);
-        let mut result = search::distributed::live_worker::run(snapshot, &query.plan, &context).await?;
+        let mut result = search::workers::live_worker::run(snapshot, &query.plan, &context).await?;
         result.stats.jobs += gap.len() as u32;
         result.stats.note_unavailable(gap);
         Ok(LiveScanResponse::Scanned(result))

@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 
 use context::NodeContext;
 use model::TenantId;
+use model::shared_memory::SharedMemory;
 use parking_lot::Mutex;
-use query::budget::SharedMemory;
 use search::distributed::scanner_messages::TenantShare;
 use settings::ByteSize;
 

@@ -9,8 +9,8 @@ use sampling::target::{Round, Wanted};
 use shard::cataloging::catalog_client::CatalogClient as _;
 use tokio::time::Instant;
 
-use super::reports::{Reports, WARM_AFTER};
 use super::store::RecordStore;
+use crate::membership::reports::{Reports, WARM_AFTER};
 use crate::storage::shards::Shards;
 
 const NOTICE: &str = "ingest sampling";

@@ -12,13 +12,12 @@ use consensus::ring::Body;
 use context::sampler::Sampler;
 use model::TenantId;
 use parking_lot::Mutex;
+use sampling::records::RECORD_PREFIX;
 use sampling::records::{Change, Key, Record, Records};
 use twox_hash::XxHash3_128;
 
 use crate::membership::ring::RingClient;
 
-/// The start of the records' names.
-pub(crate) const PREFIX: &str = "(sampling)";
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Sampling adds no record to a map of this size, which leaves room for the policies of tenants.
 const RECORDS_MAX: usize = consensus::ring::TENANTS_MAX * 3 / 4;
@@ -32,7 +31,7 @@ pub(super) struct RecordStore {
 
 fn name_of(key: &Key) -> anyhow::Result<TenantId> {
     let digest = XxHash3_128::oneshot(&serde_json::to_vec(key)?);
-    Ok(TenantId::new(&format!("{PREFIX}{digest:x}"))?)
+    Ok(TenantId::new(&format!("{RECORD_PREFIX}{digest:x}"))?)
 }
 
 impl RecordStore {
@@ -57,7 +56,10 @@ impl RecordStore {
             }
             is_current
         });
-        for (name, stored) in stored.iter().filter(|(name, _)| name.as_str().starts_with(PREFIX)) {
+        for (name, stored) in stored
+            .iter()
+            .filter(|(name, _)| name.as_str().starts_with(RECORD_PREFIX))
+        {
             if !loaded.contains_key(name)
                 && let Ok(record) = serde_json::from_slice::<Record>(&stored.settings)
             {

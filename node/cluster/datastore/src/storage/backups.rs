@@ -23,8 +23,8 @@ use super::Storage;
 use super::bucket_watch::BucketWatch;
 use super::housekeeping::set_notice;
 use super::prefix_owner::OwnedStore;
+use crate::background::Background;
 use crate::membership::ring::RingClient;
-use crate::{Background, Node};
 use context::NodeContext;
 use telemetry::metrics::encode_values;
 
@@ -210,7 +210,7 @@ impl Schedule {
             },
             accepts_loss: false,
         };
-        let new_block_id = Node::block_ids(Arc::clone(&self.ring) as Arc<dyn Clock>);
+        let new_block_id = crate::platform::block_ids(Arc::clone(&self.ring) as Arc<dyn Clock>);
         let completed = backup.run(run, &*new_block_id).await?;
         tracing::info!(
             snapshot = completed.snapshot.number,

@@ -23,11 +23,11 @@ use wal::{Level, Wal};
 
 use super::scrub::DamagedLog;
 use crate::membership::ring::RingClient;
-use crate::write::state_machine::ShardMachine;
-use crate::write::write_pause::WritePause;
+use crate::proposals::state_machine::ShardMachine;
+use crate::proposals::write_pause::WritePause;
 use context::NodeContext;
 use process::{sleep_unless_stopped, tick_unless_stopped};
-use telemetry::notice::{Notices, shard_part};
+use telemetry::notice::Notices;
 
 /// Polling interval. A tail grows by some megabytes in that time.
 const POLL: Duration = Duration::from_millis(250);
@@ -73,7 +73,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
     let group = flush.flusher.shard.group();
     let notices = FlushNotices {
         notices: Arc::clone(&flush.context.notices),
-        part: shard_part(group),
+        part: group.notice_part(),
     };
     while tick_unless_stopped(POLL, &stop).await {
         let outcome = tokio::select! {

@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize};
 use shard::store::Store;
 use shard::store::disk_cache::DiskCache;
 
+use crate::membership::peer_backoff::PeerBackoff;
 use crate::membership::ring::RingClient;
-use crate::read::scan_peers::PeerBackoff;
 
 /// The bits of an id that name its writer. They leave 50 random ones for each millisecond.
 const MARK: u128 = 0xff_ffff << MARK_SHIFT;

@@ -36,7 +36,7 @@ pub(crate) use self::former_rules::is_paused;
 use self::records::{ACCESS, EPOCH, Record, Records};
 use super::housekeeping::set_notice;
 use super::retention_grace::{PROGRESS_NANOS, Retentions};
-use crate::Background;
+use crate::background::Background;
 use crate::membership::ring::RingClient;
 use context::NodeContext;
 use context::policies::to_store;

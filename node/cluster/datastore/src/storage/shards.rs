@@ -42,10 +42,10 @@ use super::flusher::{self, FlushContext};
 use super::scrub::DamagedLog;
 use super::stored_blocks::StoredBlocks;
 use crate::membership::ring::RingClient;
-use crate::write::proposal_batcher::ProposalBatcher;
-use crate::write::state_machine::ShardMachine;
-use crate::write::write_pause::WritePause;
-use backend::admin::DiskUsage;
+use crate::proposals::proposal_batcher::ProposalBatcher;
+use crate::proposals::state_machine::ShardMachine;
+use crate::proposals::write_pause::WritePause;
+use admin_protocol::DiskUsage;
 use context::NodeContext;
 use process::sleep_unless_stopped;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use settings::AccessMode;
 
 use super::policies::{requires_tokens, set_requires_tokens};
-use crate::Background;
+use crate::background::Background;
 use crate::membership::ring::RingClient;
 use context::NodeContext;
 

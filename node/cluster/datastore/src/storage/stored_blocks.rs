@@ -31,8 +31,8 @@ use super::housekeeping::set_notice;
 use super::peer_copies::PeerCopies;
 use super::prefix_owner::{self, OwnedStore, PrefixClaim};
 use super::{backup_client, disk, policies};
+use crate::membership::peer_backoff::PeerBackoff;
 use crate::membership::ring::RingClient;
-use crate::read::scan_peers::PeerBackoff;
 use context::NodeContext;
 
 /// The log and merges cannot fill [`shard::store::disk_cache::FREE_MIN`] in this time.

@@ -27,11 +27,11 @@ use tokio::time::Instant;
 use wire::frame::SubBatch;
 use wire::ingest::TraceExcess;
 
-use super::pacing::RequestSize;
-use super::proposal_batcher::WriteError;
 use super::trace_limits::{Admitted, TraceLimiter};
 use super::writer::heads_are_full;
 use crate::membership::ring::RingClient;
+use crate::proposals::pacing::RequestSize;
+use crate::proposals::proposal_batcher::WriteError;
 use crate::storage::shards::{Replica, Shards};
 use backend::api_error::{ApiError, Kind};
 use peer::PeerTransport;

@@ -7,7 +7,7 @@ use context::NodeContext;
 use process::tick_unless_stopped;
 use shard::cataloging::catalog_client::CatalogClient as _;
 
-use crate::Background;
+use crate::background::Background;
 use crate::membership::ring::RingClient;
 use crate::storage::shards::Shards;
 

@@ -29,7 +29,8 @@ use tokio::time::Instant;
 use wire::frame::SubBatch;
 use wire::ingest::{IngestLimits, Limited, TraceExcess, TraceLimits};
 
-use super::writer::{INLINE_BYTES_MAX, ingest_limits};
+use super::writer::ingest_limits;
+use crate::proposals::proposal_batcher::INLINE_BYTES_MAX;
 use backend::api_error::ApiError;
 use backend::ingest::too_many_live_traces;
 use context::NodeContext;

@@ -16,17 +16,15 @@ use wire::frame::BatchHash;
 use wire::ingest::{IngestLimits, Outcome, Routed, scan};
 
 use super::importer::Importer;
-use super::pacing::{Pacing, RequestSize};
 use super::router::Router;
 use crate::membership::ring::RingClient;
+use crate::proposals::pacing::{Pacing, RequestSize};
+use crate::proposals::proposal_batcher::INLINE_BYTES_MAX;
 use crate::storage::prefix_owner::OwnedStore;
 use crate::storage::shards::Shards;
 use backend::api_error::{ApiError, Kind};
 use backend::ingest::{Ingest, IngestOutcome};
 use context::NodeContext;
-
-/// Bodies up to this size are scanned on the I/O thread: a third of a microsecond per span.
-pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// Takes the spans of a request that are stored already.
 const NO_SHARD: ShardId = ShardId(u32::MAX);

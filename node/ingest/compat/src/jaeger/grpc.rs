@@ -8,6 +8,7 @@ use model::proto::{write_bytes, write_varint_field};
 use model::versioned::write_message;
 use prost::Message as _;
 use query::source::TimeRange;
+use wire::grpc::frame;
 use wire::tempopb::common::v1::KeyValue;
 
 use super::encode::{write_nanos, write_span};
@@ -87,12 +88,6 @@ pub fn plan(path: &str, request: &[u8], now_unix_nanos: u64) -> Result<Plan> {
         (Storage, "GetCapabilities") => Plan::Ready(capabilities()),
         _ => return Err(unknown),
     })
-}
-
-/// Adds gRPC's prefix to a message: the flag for "not compressed" and the length.
-pub fn frame(message: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
-    [&[0][..], &length.to_be_bytes(), message].concat()
 }
 
 fn read_id(message: &[u8]) -> Result<TraceId> {

@@ -13,7 +13,9 @@ use serde_json::value::RawValue;
 
 use super::DOCUMENT_BYTES_MAX;
 use super::outline::{self, DEPTH_MAX, Part};
-use crate::json::{self, tree};
+use wire::json::tree::tree;
+
+use crate::json;
 use crate::otlp::{Attribute, RequestBuilder, ResourceId, Span, SpanKind, Status, Value};
 use crate::{Converted, Error, Result};
 

@@ -19,7 +19,7 @@ use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use search::caches::Caches;
 use search::context::QueryContext;
-use search::execute::fair_scheduler::FairScheduler;
+use search::fair_scheduler::FairScheduler;
 use search::queries::metrics_query::measure;
 use search::queries::search::search;
 use search::snapshot::Snapshot;

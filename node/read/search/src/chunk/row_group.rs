@@ -51,7 +51,7 @@ use crate::caches::names::NameList;
 use crate::caches::row_groups::{
     Cached, ColumnPart, NotePart, Part, RowGroupKey, RowsPart, SecondsPart, SizedNote, Traces, Trees,
 };
-use crate::execute::fair_scheduler::CpuSlot;
+use crate::fair_scheduler::CpuSlot;
 use crate::stats::ScanStats;
 
 /// If a query reads at most one in this many rows of a column, only those rows are decoded. Otherwise the whole column

@@ -17,7 +17,7 @@
 //! | ignores duplicates | scans its tails | scans the blocks |
 //!
 //! Both sides need the same watermarks, not the same revision of the catalog: merges do not change which spans are in
-//! blocks. [`crate::distributed::live_worker`] is the leader's side.
+//! blocks. [`crate::workers::live_worker`] is the leader's side.
 //!
 //! A query of several steps has each leader keep the snapshot of its first step for the later ones (a pin).
 //!

@@ -6,7 +6,7 @@
 //!                         └► remote scans, by home ───────► the same query on those row groups ─► matches
 //! result ◄─ merged ◄─ split traces joined ◄──────────────────────────────────────────────────────────┘
 //! ```
-//! [`RemoteScanners`] sends the requests and [`crate::distributed::remote_worker`] serves them. `executor::remote` decides which
+//! [`RemoteScanners`] sends the requests and [`crate::workers::remote_worker`] serves them. `executor::remote` decides which
 //! jobs are sent, and when.
 //!
 //! Invariants:
@@ -26,7 +26,7 @@ use futures::future::BoxFuture;
 use model::{BlockId, NodeId, TraceId};
 
 use crate::distributed::scanner_pool::PoolUse;
-use crate::plan::stage::Piece;
+use crate::piece::Piece;
 use crate::stats::ScanStats;
 
 /// A plan with more followed links scans its blocks locally: they would travel with every few row groups.

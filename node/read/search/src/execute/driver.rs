@@ -20,11 +20,12 @@ use crate::distributed::live_scan::MALFORMED;
 use crate::error::Result;
 use crate::execute::executor;
 use crate::execute::operator::{JoinOrder, ScanOperator};
+use crate::piece::Piece;
 use crate::plan::job::{Job, JoinedPlaces};
 use crate::plan::long_traces::{self, Reach};
 use crate::plan::scan_plan::{ScanPlanner, SplitTraceHandling, report};
 use crate::plan::split_set::SplitSet;
-use crate::plan::stage::{Piece, Stage, Stages, Waiting};
+use crate::plan::stage::{Stage, Stages, Waiting};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 

@@ -1,7 +1,7 @@
 //! The query executor: a query's threads scan its chunks in parallel, newest first, one job at a time.
 //!
 //! [`crate::execute::driver`] calls [`run`] for each batch of jobs.
-//! Threads may block; a computing thread holds a [`crate::execute::fair_scheduler::CpuSlot`]. A query starts
+//! Threads may block; a computing thread holds a [`crate::fair_scheduler::CpuSlot`]. A query starts
 //! one thread per CPU slot, and another whenever a thread waits for the object store, up to a [`ThreadLimit`]. For cached
 //! data, more threads would only produce more partial results to merge.
 //!
@@ -37,8 +37,9 @@ use crate::error::Result;
 pub use crate::execute::operator::ProgressObserver;
 use crate::execute::operator::{ScanOperator, ScanProgress, Site};
 use crate::execute::split_traces::{Demands, Joiner, open_places};
+use crate::piece::Piece;
 use crate::plan::job::{Job, JoinedPlaces, Later};
-use crate::plan::stage::{Piece, Stages};
+use crate::plan::stage::Stages;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 use crate::trace::{TraceSources, whole_trace};

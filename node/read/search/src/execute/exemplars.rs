@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::context::QueryContext;
 use crate::plan::opening::CONCURRENT_OPENS;
+use crate::plan::sampling::has_random_ids;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 
@@ -41,15 +42,6 @@ pub fn origin_among(block: BlockId, fences: &[Fence], is_clustered: bool, group:
 /// Whether a block's leading row groups are a random sample of it.
 fn leads_with_sample(fences: &[Fence], is_clustered: bool) -> bool {
     is_clustered || has_random_ids(fences)
-}
-
-/// False if trace ids follow the time, as X-Ray's do, or if some senders' ids are shorter than others'.
-pub(crate) fn has_random_ids(fences: &[Fence]) -> bool {
-    let [first, .., last] = fences else { return false };
-    let traces: f64 = fences.iter().map(|fence| f64::from(fence.traces)).sum();
-    let share_of_ids = first.last_trace.to_u128() as f64 / last.last_trace.to_u128() as f64;
-    (0.8..1.25).contains(&(share_of_ids * traces / f64::from(first.traces)))
-        && last.min_start <= first.min_start.midpoint(first.max_start)
 }
 
 struct Identified {

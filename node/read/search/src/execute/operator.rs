@@ -11,8 +11,9 @@ use query::{Inspected, Prefilter};
 
 use crate::chunk::row_group::FetchContext;
 use crate::distributed::remote_plan::RemotePlan;
+use crate::piece::Piece;
 use crate::plan::job::Job;
-use crate::plan::stage::{Piece, Stage};
+use crate::plan::stage::Stage;
 use crate::stats::ScanStats;
 
 /// Receives partial results while a query runs.

@@ -17,10 +17,10 @@ use crate::distributed::remote_plan::RemotePlan;
 use crate::error::Result;
 use crate::execute::driver::Driver;
 use crate::execute::operator::{ChunkOutcome, ScanOperator, Site};
+use crate::piece::Piece;
 use crate::plan::long_traces::Reach;
 use crate::plan::sampling::{ChunkTest, StrideSampler};
 use crate::plan::scan_plan::SplitTraceHandling;
-use crate::plan::stage::Piece;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use block::BlockIndex;
+use block::Fence;
 use comparison::scan::{Density, Stride};
 use query::metrics::Intervals;
 use query::source::{Chunk, TimeRange};
@@ -17,7 +18,6 @@ use shard::read::blocks::OpenBlock;
 
 use crate::chunk::row_group::RowGroupChunk;
 use crate::context::QueryContext;
-use crate::execute::exemplars::has_random_ids;
 use crate::plan::job::Job;
 
 /// The matching row groups of a clustered block are read if they are at most this many times as many as were asked for.
@@ -222,4 +222,13 @@ impl StrideSampler {
         self.seen[part] += 1;
         (self.seen[part] - 1).is_multiple_of(self.step_at(job.latest_start()))
     }
+}
+
+/// False if trace ids follow the time, as X-Ray's do, or if some senders' ids are shorter than others'.
+pub(crate) fn has_random_ids(fences: &[Fence]) -> bool {
+    let [first, .., last] = fences else { return false };
+    let traces: f64 = fences.iter().map(|fence| f64::from(fence.traces)).sum();
+    let share_of_ids = first.last_trace.to_u128() as f64 / last.last_trace.to_u128() as f64;
+    (0.8..1.25).contains(&(share_of_ids * traces / f64::from(first.traces)))
+        && last.min_start <= first.min_start.midpoint(first.max_start)
 }

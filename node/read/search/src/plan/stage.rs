@@ -7,8 +7,8 @@ use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
 use parking_lot::{Mutex, RwLock};
 use query::budget::Budget;
-use query::{Marks, SplitCandidate};
 
+use crate::piece::Piece;
 use crate::plan::job::{Job, JoinedPlaces};
 use crate::plan::split_set::SplitSet;
 
@@ -20,38 +20,6 @@ pub(crate) struct Stage {
     pub(crate) places: Arc<JoinedPlaces>,
     /// An upper bound on the span start times in later stages; `None` for the last stage.
     pub(crate) later: Option<u64>,
-}
-
-/// The facts about one piece of a split trace, or about all that were scanned.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Piece {
-    /// The joined trace starts no later.
-    pub(crate) start_unix_nanos: u64,
-    pub(crate) marks: Marks,
-    /// An upper bound on the matching spans.
-    pub(crate) spans_max: usize,
-}
-
-impl Piece {
-    pub(crate) const UNKNOWN: Self = Self::starting(u64::MAX);
-
-    pub(crate) fn of(candidate: &SplitCandidate) -> (TraceId, Self) {
-        (
-            candidate.trace_id,
-            Self {
-                marks: candidate.marks,
-                ..Self::starting(candidate.start_unix_nanos)
-            },
-        )
-    }
-
-    pub(crate) const fn starting(start_unix_nanos: u64) -> Self {
-        Self {
-            start_unix_nanos,
-            marks: Marks::ALL,
-            spans_max: usize::MAX,
-        }
-    }
 }
 
 /// A split trace, and the first and last stage in which it was seen.

@@ -39,10 +39,10 @@ use crate::distributed::scanner_pool::{PoolUse, TURNS};
 use crate::error::Result;
 use crate::execute::driver::{Assignment, Driver, Served};
 use crate::execute::operator::{ChunkOutcome, JoinOrder, ScanOperator, Site};
+use crate::piece::Piece;
 use crate::plan::job::{Job, JoinedPlaces};
 use crate::plan::long_traces::Reach;
 use crate::plan::scan_plan::{SplitTraceHandling, tail_jobs};
-use crate::plan::stage::Piece;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 

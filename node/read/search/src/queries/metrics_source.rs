@@ -9,10 +9,8 @@ use query::metrics::{MetricsPartial, MetricsPlan};
 use crate::context::QueryContext;
 use crate::distributed::remote_plan::RemotePlan;
 use crate::error::Error;
-use crate::queries::cost;
-use crate::queries::estimate;
 use crate::queries::metrics_query::{self, MetricsAnswer, MetricsObserver};
-use crate::queries::summary;
+use crate::queries::{cost, estimate, summary};
 use crate::snapshot::Snapshot;
 
 /// Answers `plan` for some tenants, whose blocks are in `stored`. `snapshots` returns each tenant's snapshot on which

@@ -46,11 +46,11 @@ use crate::distributed::remote_scan::LISTED_SPANS_MAX;
 use crate::error::{Result, is_unreadable};
 use crate::execute::driver::{Assignment, Driver, Served};
 use crate::execute::operator::{ChunkOutcome, JoinOrder, ProgressObserver, ScanOperator, ScanProgress, Site};
+use crate::piece::Piece;
 use crate::plan::job::Job;
 use crate::plan::long_traces::Reach;
 use crate::plan::parts::{HasPartsKey, with_parts};
 use crate::plan::scan_plan::SplitTraceHandling;
-use crate::plan::stage::Piece;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 

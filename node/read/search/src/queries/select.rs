@@ -21,10 +21,10 @@ pub use crate::distributed::remote_plan::Rules;
 use crate::error::Result;
 use crate::execute::driver::Driver;
 use crate::execute::operator::{ChunkOutcome, ScanOperator, Site};
+use crate::piece::Piece;
 use crate::plan::job::{Job, JoinedPlaces};
 use crate::plan::long_traces::Reach;
 use crate::plan::scan_plan::{SplitTraceHandling, tail_jobs};
-use crate::plan::stage::Piece;
 use crate::snapshot::Snapshot;
 
 /// The bit in [`Selection::found`] of traces in the sample.

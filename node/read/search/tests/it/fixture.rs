@@ -24,7 +24,7 @@ use query::{SearchPlan, SearchRequest};
 use search::caches::Caches;
 use search::context::QueryContext;
 use search::distributed::remote_scan::RemoteScanners;
-use search::execute::fair_scheduler::FairScheduler;
+use search::fair_scheduler::FairScheduler;
 use search::queries::metrics_query::{MetricsAnswer, measure};
 use search::queries::search::{SearchAnswer, SearchObserver, search};
 use search::snapshot::Snapshot;

@@ -34,7 +34,7 @@ async fn racing(stored: &[Span], late: Span, plan: Option<RemotePlan>) -> (Arc<S
         Duration::ZERO
     }));
     if let Some(plan) = plan {
-        let result = search::distributed::live_worker::run(Snapshot::clone(&snapshot), &plan, &context).await;
+        let result = search::workers::live_worker::run(Snapshot::clone(&snapshot), &plan, &context).await;
         snapshot = Arc::new(Snapshot {
             scanned: Arc::new(ScannedTails::new(vec![result.unwrap()], &Budget::default()).unwrap()),
             ..Snapshot::of_blocks(Arc::clone(&snapshot.view), &fixture.tenant)

@@ -160,7 +160,7 @@ impl Cluster {
                 ScanRequest::Tails(query, tails).encode(),
                 self.snapshot_of([leader].into_iter()),
             );
-            let result = search::distributed::live_worker::run(snapshot, &plan_of(&request), &self.context()).await;
+            let result = search::workers::live_worker::run(snapshot, &plan_of(&request), &self.context()).await;
             let response = query::codec::encode(&LiveScanResponse::Scanned(result.unwrap()));
             let Ok(LiveScanResponse::Scanned(result)) = query::codec::decode(&response) else {
                 panic!("the response cannot be read");

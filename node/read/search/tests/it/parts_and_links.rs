@@ -186,8 +186,7 @@ async fn found(
         .with_links(links);
     let plan = query::codec::decode(&query::codec::encode(&plan)).unwrap();
     let (snapshot, mut context) = (fixture.snapshot().await, fixture.context(Budget::default()));
-    context.scheduler =
-        search::execute::fair_scheduler::FairScheduler::new(2, Arc::new(model::ManualClock::at(SEARCHED_AT)));
+    context.scheduler = search::fair_scheduler::FairScheduler::new(2, Arc::new(model::ManualClock::at(SEARCHED_AT)));
     let answer = search::queries::search::search(&snapshot, &plan, &context, None)
         .await
         .unwrap();

@@ -59,8 +59,7 @@ impl RemoteScanners for FakePeers {
             let Hidden::Listed(hidden) = query.hidden.clone() else {
                 return None;
             };
-            let response =
-                search::distributed::remote_worker::run((query, source), view, hidden.into(), &context).await;
+            let response = search::workers::remote_worker::run((query, source), view, hidden.into(), &context).await;
             Some(query::codec::encode(&response.unwrap()).into())
         }
         .boxed()
@@ -292,7 +291,7 @@ async fn blocks_unknown_to_another_node_are_returned() {
     remote_scan.1.groups = vec![(known, vec![0]), (BlockId(5), vec![0])];
     let context = fixture.context(Budget::default());
     let response =
-        search::distributed::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
+        search::workers::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
             .await
             .unwrap();
     assert_eq!(
@@ -301,13 +300,13 @@ async fn blocks_unknown_to_another_node_are_returned() {
     );
     remote_scan.1.groups = vec![(known, vec![99])];
     let response =
-        search::distributed::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
+        search::workers::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
             .await
             .unwrap();
     assert_eq!(response.unknown_blocks, [known], "a row group that does not exist");
     remote_scan.1.groups = vec![(known, vec![0])];
     remote_scan.0.tenant = model::TenantId::new("another").unwrap();
-    let response = search::distributed::remote_worker::run(remote_scan, view, Arc::default(), &context)
+    let response = search::workers::remote_worker::run(remote_scan, view, Arc::default(), &context)
         .await
         .unwrap();
     assert_eq!((response.unknown_blocks, response.stats.jobs), (vec![known], 0));

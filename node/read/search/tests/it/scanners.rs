@@ -145,7 +145,7 @@ async fn scan(order: Order, context: QueryContext, row_groups: Arc<AtomicU64>) -
         view: query.view.clone(),
         ..context
     };
-    let response = search::distributed::remote_worker::run((query, source), view, hidden.into(), &context);
+    let response = search::workers::remote_worker::run((query, source), view, hidden.into(), &context);
     let response = response.await.ok()?;
     row_groups.fetch_add(response.stats.jobs_done.into(), Ordering::Relaxed);
     Some(query::codec::encode(&response).into())

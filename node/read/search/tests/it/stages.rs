@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use model::shared_memory::SharedMemory;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message as _;
-use query::budget::{Budget, Limits, SharedMemory};
+use query::budget::{Budget, Limits};
 use query::metrics::Intervals;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};

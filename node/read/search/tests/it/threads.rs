@@ -7,8 +7,8 @@ use query::budget::{Budget, Limits};
 use query::source::TimeRange;
 use search::caches::Caches;
 use search::context::QueryContext;
-use search::execute::fair_scheduler::FairScheduler;
 use search::execute::scan::scan;
+use search::fair_scheduler::FairScheduler;
 use search::snapshot::Snapshot;
 
 use crate::store_fixture::{Fixture, SECOND, START, Span, tenant};

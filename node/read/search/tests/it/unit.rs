@@ -10,7 +10,7 @@ mod error;
 mod execute_executor_remote;
 mod execute_executor_thread_limit;
 mod execute_exemplars;
-mod execute_fair_scheduler;
+mod fair_scheduler;
 mod queries_export_file;
 mod queries_search_deferred;
 mod queries_summary_edges;

@@ -6,7 +6,6 @@
 //! a damaged replica.
 
 use std::collections::BTreeSet;
-use telemetry::notice::shard_part;
 
 use catalog::GroupKey;
 use model::NodeId;
@@ -39,11 +38,11 @@ impl LiveTails {
                 continue;
             }
             self.notices
-                .set_of("shards", shard_part(key), Some(notice(key, &sealed.members)));
+                .set_of("shards", key.notice_part(), Some(notice(key, &sealed.members)));
             stuck.insert(key);
         }
         for resolved in reported.difference(&stuck) {
-            self.notices.set_of("shards", shard_part(*resolved), None);
+            self.notices.set_of("shards", resolved.notice_part(), None);
         }
         *reported = stuck;
     }

@@ -118,7 +118,7 @@ pub(super) fn lost_policy(tenant: Option<&str>) -> Value {
 /// The JSON of each record but those of waits and of sampling.
 pub(super) fn stored_json(state: &RingState) -> impl Iterator<Item = (&TenantId, Value)> {
     let all = state.tenants.iter();
-    let others = [stored_waits::PREFIX, crate::sampling::PREFIX];
+    let others = [stored_waits::PREFIX, sampling::records::RECORD_PREFIX];
     let ours = all.filter(move |(name, _)| !others.iter().any(|prefix| name.as_str().starts_with(prefix)));
     ours.map(|(name, record)| (name, json_of(name.as_str(), &record.settings)))
 }

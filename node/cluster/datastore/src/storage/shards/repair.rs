@@ -161,7 +161,7 @@ impl Shards {
                  lost. Check the disk"
             );
             tracing::error!("{notice}");
-            let part = telemetry::notice::shard_part(key);
+            let part = key.notice_part();
             self.shared.context.notices.set_of("log", part, Some(notice));
         }
         ring.propose(Body::Retire(key)).await?;

@@ -1,6 +1,7 @@
 //! Tests of `query::budget`.
 
-use query::budget::{Budget, Limits, SharedMemory};
+use model::shared_memory::SharedMemory;
+use query::budget::{Budget, Limits};
 use query::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -9,9 +9,8 @@ use model::table::RawRows;
 use query::source::ColumnRef;
 use query::view::{FOREIGN_NAME, Grants, View};
 
-use crate::chunk::corrupt;
 use crate::chunk::folded::ERROR;
-use crate::chunk::nested;
+use crate::chunk::{corrupt, nested};
 
 /// `columns` hold the rows that may have `column` at all; `grants` is by row.
 pub(super) fn censor(

@@ -26,8 +26,8 @@ use super::long_ranking::{RankedTrace, Ranker, Ranking, StoredGroup};
 use crate::context::QueryContext;
 use crate::error::Result;
 use crate::execute::driver::Driver;
+use crate::piece::Piece;
 use crate::plan::job::Job;
-use crate::plan::stage::Piece;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 

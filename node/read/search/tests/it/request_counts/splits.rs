@@ -255,7 +255,7 @@ impl Run<'_> {
             return (snapshot, context);
         }
         let of_leader = self.split.context(Budget::new(self.limits));
-        let result = search::distributed::live_worker::run(Snapshot::clone(&snapshot), &plan, &of_leader).await;
+        let result = search::workers::live_worker::run(Snapshot::clone(&snapshot), &plan, &of_leader).await;
         let coordinating = Snapshot {
             scanned: Arc::new(ScannedTails::new(vec![result.unwrap()], &Budget::default()).unwrap()),
             ..Snapshot::of_blocks(Arc::clone(&snapshot.view), &snapshot.tenant)

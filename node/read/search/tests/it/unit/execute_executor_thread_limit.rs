@@ -1,7 +1,8 @@
 //! Tests of `vivace_search::execute::executor::thread_limit`.
 
+use model::shared_memory::SharedMemory;
 use query::budget::Budget;
-use query::budget::{Limits, SharedMemory};
+use query::budget::Limits;
 use std::sync::Arc;
 use vivace_search::execute::executor::thread_limit::ThreadLimit;
 
