@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use crate::spans::{Comparison, FullSpan, SpanKey, Workload};
 
-/// How many examples of each violation [`Verdict`] prints.
+/// How many examples of each violation [`LedgerViolations`] prints.
 const EXAMPLES: usize = 5;
 
 /// The outcome of a write request.
@@ -36,7 +36,7 @@ pub enum Outcome {
 /// A handle to a request that was sent and is not settled yet.
 #[derive(Debug)]
 #[must_use = "an entry that is never settled counts as unknown"]
-pub struct Sent(usize);
+pub struct SentRequest(usize);
 
 /// A logical timestamp: the number of requests settled so far.
 #[derive(Debug, Clone, Copy)]
@@ -84,7 +84,7 @@ struct Request {
 
 /// The violations found, if any.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct Verdict {
+pub struct LedgerViolations {
     /// The number of acknowledged spans that the read had to return.
     pub required: usize,
     /// The number of spans returned.
@@ -125,7 +125,7 @@ impl Ledger {
     }
 
     /// Records a request that is about to be sent. Recording the same spans again means a retry.
-    pub fn send(&self, client: u16, first: u64, count: u64) -> Sent {
+    pub fn send(&self, client: u16, first: u64, count: u64) -> SentRequest {
         let mut state = self.state();
         state.requests.push(Request {
             client,
@@ -134,11 +134,11 @@ impl Ledger {
             outcome: Outcome::Unknown,
             settled_at: None,
         });
-        Sent(state.requests.len() - 1)
+        SentRequest(state.requests.len() - 1)
     }
 
     /// Records the outcome of a request.
-    pub fn settle(&self, sent: Sent, outcome: Outcome) {
+    pub fn settle(&self, sent: SentRequest, outcome: Outcome) {
         let mut state = self.state();
         let now = state.settled;
         state.settled += 1;
@@ -195,7 +195,7 @@ impl Ledger {
     }
 
     /// Verifies the result of one read.
-    pub fn verify(&self, reading: &ReadResult<'_>) -> Verdict {
+    pub fn verify(&self, reading: &ReadResult<'_>) -> LedgerViolations {
         let is_requested = |key: SpanKey| {
             self.tenants
                 .get(&key.client)
@@ -208,9 +208,9 @@ impl Ledger {
         let expectations = self.expectations(reading.floor);
         let sent_by_now = self.expectations(Floor(u64::MAX));
         let mut times: HashMap<SpanKey, usize> = HashMap::new();
-        let mut verdict = Verdict {
+        let mut verdict = LedgerViolations {
             found: reading.spans.len(),
-            ..Verdict::default()
+            ..LedgerViolations::default()
         };
 
         for full in &reading.spans {
@@ -300,7 +300,7 @@ enum Expectation {
     Required,
 }
 
-impl Verdict {
+impl LedgerViolations {
     /// Whether no violation was found.
     pub fn is_clean(&self) -> bool {
         self.lost.is_empty()
@@ -324,7 +324,7 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for LedgerViolations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -382,7 +382,7 @@ mod tests {
         flatten(ledger.workload().request(1, 0, count).resource_spans)
     }
 
-    fn verdict(ledger: &Ledger, spans: Vec<FullSpan>) -> Verdict {
+    fn verdict(ledger: &Ledger, spans: Vec<FullSpan>) -> LedgerViolations {
         ledger.verify(&ReadResult {
             floor: ledger.floor(),
             tenant: TENANT,

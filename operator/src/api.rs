@@ -18,7 +18,7 @@ use serde_json::Value;
 use tower::{BoxError, Service};
 
 use crate::names;
-use crate::parsed::{Parsed, StandIn};
+use crate::parsed::{ParsedResource, StandIn};
 
 /// Timeout until the response headers arrive. A busy server may take seconds; the next reconciliation retries.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,11 +74,11 @@ pub async fn list_visible<K>(client: &Client, namespace: &str, params: &ListPara
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + StandIn + Debug,
 {
-    let list = match Api::<Parsed<K>>::all(client.clone()).list(params).await {
+    let list = match Api::<ParsedResource<K>>::all(client.clone()).list(params).await {
         Err(Error::Api(status)) if status.code == 403 => Api::namespaced(client.clone(), namespace).list(params).await,
         other => other,
     };
-    Ok(list?.into_iter().filter_map(Parsed::readable).collect())
+    Ok(list?.into_iter().filter_map(ParsedResource::readable).collect())
 }
 
 /// The value of one key of a Secret; `None` if the Secret or the key does not exist.

@@ -1,6 +1,6 @@
 //! The fourth step of reconciliation: writes the plan's objects. The status is written by the next step.
 //!
-//! Owns [`apply`] and its result [`Applied`], from which the status is derived. The order of writes lets the next run
+//! Owns [`apply`] and its result [`AppliedState`], from which the status is derived. The order of writes lets the next run
 //! finish the work of an operator that was killed:
 //!
 //! | written | file |
@@ -31,7 +31,7 @@ pub mod tokens;
 use std::sync::atomic::Ordering;
 
 use crate::apply::ca::CaError;
-use crate::apply::datasources::Provisioned;
+use crate::apply::datasources::ProvisionedDatasource;
 use crate::context::Context;
 use crate::names;
 use crate::objects::Objects;
@@ -52,18 +52,18 @@ pub enum ApplyError {
 
 /// The state after a plan was applied. Only [`apply`] constructs it.
 #[derive(Debug)]
-pub struct Applied<'a> {
+pub struct AppliedState<'a> {
     objects: Option<&'a Objects>,
     certificates: CertificateState,
     has_certificate: bool,
     access: AccessState,
     failed: Vec<String>,
     taken: Vec<NameConflict>,
-    grafana: Vec<Provisioned>,
+    grafana: Vec<ProvisionedDatasource>,
     growth_refusal: Option<String>,
 }
 
-impl Applied<'_> {
+impl AppliedState<'_> {
     /// The applied objects, including those in [`Self::failed`] and [`Self::taken`]; `None` if the plan was idle
     /// ([`Plan::is_idle`]).
     pub fn objects(&self) -> Option<&Objects> {
@@ -94,7 +94,7 @@ impl Applied<'_> {
     }
 
     /// The state of each data source on each of its ways into Grafana.
-    pub fn grafana(&self) -> &[Provisioned] {
+    pub fn grafana(&self) -> &[ProvisionedDatasource] {
         &self.grafana
     }
 
@@ -105,9 +105,9 @@ impl Applied<'_> {
 }
 
 /// Writes the planned objects that differ from the live ones.
-pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<'a>, ApplyError> {
+pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<AppliedState<'a>, ApplyError> {
     let (client, cluster, observed) = (&context.client, plan.cluster, plan.observed);
-    let mut applied = Applied {
+    let mut applied = AppliedState {
         objects: None,
         certificates: observed.certificates.clone(),
         has_certificate: observed.certificate_secrets.trust().is_some(),

@@ -37,18 +37,18 @@ use crate::admin::http::HttpAdmin;
 use crate::api::patch_params;
 use crate::apply::action::{self, Outcome};
 use crate::apply::ca::CaError;
-use crate::apply::{Applied, ApplyError, apply};
+use crate::apply::{AppliedState, ApplyError, apply};
 use crate::cluster::last_valid::{self, Hold};
 use crate::cluster::sizes::NodeCounts;
 use crate::cluster::{Cluster, Problem, awaits_copy};
 use crate::context::Context;
 use crate::deletion;
 use crate::name_conflicts;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::observe::{self, ObserveError, observe};
 use crate::orphans;
 use crate::ownership::{self, NameConflict};
-use crate::parsed::Parsed;
+use crate::parsed::ParsedResource;
 use crate::plan::{Plan, PlannedAction, plan};
 use crate::refusal;
 use crate::scan_demand::DemandProbe;
@@ -144,8 +144,8 @@ async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>
     let (name, namespace) = (resource.name_any(), resource.namespace().unwrap_or_default());
     let api = Api::<TracingCluster>::namespaced(client.clone(), &namespace);
     // The cache may lag behind our own recent writes.
-    let stored = Api::<Parsed<TracingCluster>>::namespaced(client.clone(), &namespace);
-    let Some(Parsed { resource, error }) = stored.get_opt(&name).await? else {
+    let stored = Api::<ParsedResource<TracingCluster>>::namespaced(client.clone(), &namespace);
+    let Some(ParsedResource { resource, error }) = stored.get_opt(&name).await? else {
         context.demand_probes.set(ObjectRef::from_obj(&*resource), None);
         orphans::release_all(&context, &name, &namespace, ClusterAbsence::NotFound).await?;
         return Ok(Action::await_change());
@@ -247,7 +247,7 @@ async fn converge(
     api: &Api<TracingCluster>,
     resource: &TracingCluster,
     cluster: &Cluster,
-    observed: &mut Observed,
+    observed: &mut ObservedCluster,
 ) -> Result<Action, ReconcileError> {
     step(
         "observe references",
@@ -322,7 +322,7 @@ async fn perform(
 }
 
 /// The delay until the next reconciliation without a watch event.
-fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
+fn requeue_after(plan: &Plan<'_>, applied: &AppliedState<'_>) -> Duration {
     let mut delay = plan.decision.requeue_after;
     if !applied.taken().is_empty() || !applied.failed().is_empty() {
         delay = delay.min(REQUEUE_INVALID);

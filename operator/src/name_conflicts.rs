@@ -19,7 +19,7 @@ use crate::objects::scanners::{Release, ScannerInputs};
 use crate::objects::{DiscoveredKinds, ObjectInputs, build};
 use crate::observe::prefix_conflict::rank;
 use crate::ownership::{CLAIM, NameConflict, Owner};
-use crate::parsed::Parsed;
+use crate::parsed::ParsedResource;
 use crate::refusal;
 use crate::validate::validate;
 
@@ -132,11 +132,11 @@ async fn by_clusters(
     environment: &Environment,
 ) -> Result<Vec<NameConflict>, kube::Error> {
     let namespace = resource.namespace().unwrap_or_default();
-    let clusters = Api::<Parsed<TracingCluster>>::namespaced(client.clone(), &namespace)
+    let clusters = Api::<ParsedResource<TracingCluster>>::namespaced(client.clone(), &namespace)
         .list(&ListParams::default())
         .await?;
     let mut taken = BTreeSet::new();
-    let readable = clusters.into_iter().filter_map(Parsed::readable);
+    let readable = clusters.into_iter().filter_map(ParsedResource::readable);
     let older = readable.filter(|other| rank(other) < rank(resource));
     for other in older {
         // An invalid cluster creates no objects.

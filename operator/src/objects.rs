@@ -64,7 +64,7 @@ use crate::objects::trust::Trust;
 use crate::token::Token;
 
 pub(crate) use config_map::FILE as SETTINGS_FILE;
-pub use overlay::Ignored;
+pub use overlay::IgnoredPaths;
 pub(crate) use pod::{
     STOP_TIMEOUT, client_secret_file, issuer_ca_file, pod_spec, restart_grace_seconds, service_account_keys, tls_secret,
 };
@@ -176,7 +176,7 @@ pub struct Objects {
     /// Hash of the pod template of each group; a pod that carries another one is out of date.
     pub pod_hashes: BTreeMap<String, String>,
     /// The parts of the pod overlay that were ignored.
-    pub ignored: Ignored,
+    pub ignored: IgnoredPaths,
     /// Kinds that the spec requires (`Always`) and the API server does not serve.
     pub missing: Vec<&'static str>,
     /// The desired data sources, regardless of any Grafana.
@@ -204,7 +204,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
     policy::certificate(cluster, &mut optional);
     client_tls::certificate(cluster, &mut optional);
     let scanners = scanners::build(cluster, given, &mut optional);
-    let mut ignored = Ignored::default();
+    let mut ignored = IgnoredPaths::default();
     let mut pod_hashes = BTreeMap::new();
     let mut stateful_sets = Vec::new();
     for (index, group) in cluster.groups.iter().enumerate() {

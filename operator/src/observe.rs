@@ -4,7 +4,7 @@
 //! [`client_tls`]), the token ledger ([`tokens`]), StatefulSets with their pods and volumes (`workload`), and the nodes'
 //! status ([`nodes`]). [`complete`] adds the state that only a validated cluster can name: token Secrets, named
 //! [`secrets`], egress destinations ([`store_pods`]), machines ([`placement`], [`room`]), [`scanners`] and [`rollouts`].
-//! All of it ends up in [`Observed`].
+//! All of it ends up in [`ObservedCluster`].
 //!
 //! **Always holds:** a failed read fails the run and is never treated as absence. Nodes are the exception: a node that
 //! does not answer after retries is absent from the result.
@@ -47,7 +47,7 @@ use crate::ledger::grants;
 use crate::objects::kinds::DEPLOYMENT;
 use crate::observe::nodes::Nodes;
 use crate::observe::service_accounts::are_keys_needed;
-use crate::observe::state::{Observed, SavedState, must_defer_client_tls};
+use crate::observe::state::{ObservedCluster, SavedState, must_defer_client_tls};
 use crate::ownership::{self, NameConflict};
 use crate::version;
 
@@ -64,7 +64,11 @@ pub enum ObserveError {
 }
 
 /// Reads the state of a cluster whose spec is not validated yet. [`complete`] fills in the rest.
-pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestamp) -> Result<Observed, ObserveError> {
+pub async fn observe(
+    context: &Context,
+    resource: &TracingCluster,
+    now: Timestamp,
+) -> Result<ObservedCluster, ObserveError> {
     let (client, cluster) = (&context.client, Locator::of(resource));
     let mut lookups = lookup::read(client, resource).await?;
     lookups.now = now;
@@ -73,7 +77,7 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let token_secrets = tokens::read(client, cluster).await?;
     lookups.kept_tokens = tokens::kept(client, cluster, &token_secrets).await?;
     let workload = workload::read(client, cluster, now).await?;
-    let mut observed = Observed {
+    let mut observed = ObservedCluster {
         now,
         saved: SavedState::of(&resource.status.clone().unwrap_or_default()),
         is_spec_new: resource.metadata.generation
@@ -96,7 +100,7 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
             .and_then(|status| status.access.clone())
             .unwrap_or_default(),
         lookups,
-        ..Observed::default()
+        ..ObservedCluster::default()
     };
     let nodes = Nodes::of(cluster, context.nodes.clone(), &observed);
     let has_ring = !cluster.is_single && observed.saved.bootstrapped;
@@ -132,16 +136,16 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
 }
 
 /// Reads the part of the state that a preview needs: no Secret, and no node.
-pub async fn for_preview(client: &kube::Client, resource: &TracingCluster) -> Result<Observed, kube::Error> {
+pub async fn for_preview(client: &kube::Client, resource: &TracingCluster) -> Result<ObservedCluster, kube::Error> {
     let now = Timestamp::now();
     let workload = workload::read(client, Locator::of(resource), now).await?;
-    let mut observed = Observed {
+    let mut observed = ObservedCluster {
         now,
         saved: SavedState::of(&resource.status.clone().unwrap_or_default()),
         sets: workload.sets,
         pods: workload.pods,
         claims: workload.claims,
-        ..Observed::default()
+        ..ObservedCluster::default()
     };
     observed.lookups.former_limits = lookup::former_limits(client, resource).await?;
     Ok(observed)
@@ -149,7 +153,7 @@ pub async fn for_preview(client: &kube::Client, resource: &TracingCluster) -> Re
 
 /// Whether the only node can take client TLS with its next restart, which interrupts senders and so must not be repeated. A
 /// standalone node that is to become clustered does not answer until then, and `apply` issues the certificate meanwhile.
-fn can_restart_with_client_tls(cluster: Locator<'_>, observed: &Observed) -> bool {
+fn can_restart_with_client_tls(cluster: Locator<'_>, observed: &ObservedCluster) -> bool {
     let spec = &cluster.spec.client_tls;
     let has_ca = spec.ca_secret_ref.is_none() || observed.client_tls.ca_not_after > Some(observed.now);
     let has_certificate = observed.client_tls.has_certificate || (spec.mode == ClientTlsMode::SelfSigned && has_ca);
@@ -162,7 +166,7 @@ pub async fn complete(
     context: &Context,
     resource: &TracingCluster,
     cluster: &Cluster,
-    observed: &mut Observed,
+    observed: &mut ObservedCluster,
 ) -> Result<(), kube::Error> {
     let (client, candidates) = (&context.client, &observed.lookups.candidates);
     if cluster.spec.auth.access_mode() != AccessMode::Open {

@@ -20,7 +20,7 @@ use crate::api::publish_event;
 use crate::apply::tenant_finalizer::{self, FinalizerStep};
 use crate::context::Context;
 use crate::observe::lookup::tenants_of;
-use crate::parsed::Parsed;
+use crate::parsed::ParsedResource;
 use crate::status::status_writer::write_tenant_status;
 use crate::status::tenant_status::{self, ClusterAbsence};
 use crate::status::unreadable;
@@ -32,7 +32,7 @@ const REQUEUE_TERMINATING: Duration = Duration::from_secs(15);
 const REQUEUE_IDLE: Duration = Duration::from_secs(300);
 
 /// Reconciles one tenant.
-pub async fn reconcile(parsed: Arc<Parsed<TracingTenant>>, context: Arc<Context>) -> Result<Action, Error> {
+pub async fn reconcile(parsed: Arc<ParsedResource<TracingTenant>>, context: Arc<Context>) -> Result<Action, Error> {
     let tenant = &parsed.resource;
     if let Some(error) = &parsed.error {
         unreadable::report_tenant(&context, tenant, error).await?;
@@ -107,7 +107,7 @@ async fn warn_spans_not_deleted(context: &Context, tenant: &TracingTenant) {
     publish_event(&context.recorder, &event, &tenant.object_ref(&())).await;
 }
 
-pub(crate) fn on_error(tenant: Arc<Parsed<TracingTenant>>, error: &Error, _: Arc<Context>) -> Action {
+pub(crate) fn on_error(tenant: Arc<ParsedResource<TracingTenant>>, error: &Error, _: Arc<Context>) -> Action {
     tracing::warn!(tenant = tenant.name_any(), namespace = tenant.namespace(), %error, "reconciliation of an orphaned tenant failed");
     Action::requeue(REQUEUE_TERMINATING)
 }

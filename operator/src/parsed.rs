@@ -16,14 +16,14 @@ use serde_json::{Value, json};
 
 /// A resource as the API server has sent it.
 #[derive(Debug, Clone)]
-pub struct Parsed<K> {
+pub struct ParsedResource<K> {
     /// With an `error`, a stand-in: the object's metadata, a minimal spec, and as much of the status as is readable.
     pub resource: K,
     /// The unreadable field and the cause.
     pub error: Option<String>,
 }
 
-impl<K> Parsed<K> {
+impl<K> ParsedResource<K> {
     pub fn readable(self) -> Option<K> {
         self.error.is_none().then_some(self.resource)
     }
@@ -60,7 +60,7 @@ fn stand_in<K: StandIn>(object: &Value) -> Option<K> {
         .find_map(|status| parse(&json!({"metadata": object["metadata"], "spec": spec, "status": status})).ok())
 }
 
-impl<'de, K: StandIn> Deserialize<'de> for Parsed<K> {
+impl<'de, K: StandIn> Deserialize<'de> for ParsedResource<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let object = Value::deserialize(deserializer)?;
         Ok(match parse(&object) {
@@ -73,7 +73,7 @@ impl<'de, K: StandIn> Deserialize<'de> for Parsed<K> {
     }
 }
 
-impl<K: Resource> Resource for Parsed<K> {
+impl<K: Resource> Resource for ParsedResource<K> {
     type DynamicType = K::DynamicType;
     type Scope = K::Scope;
 

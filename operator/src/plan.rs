@@ -68,14 +68,14 @@ use crate::admin::{Command, RaftId};
 use crate::cluster::{Cluster, Problem};
 use crate::names;
 use crate::objects::{Objects, build};
-use crate::observe::state::{Observed, SavedState};
+use crate::observe::state::{ObservedCluster, SavedState};
 use crate::plan::access::AccessPlan;
 use crate::plan::certificates::{CertificateRenewal, CertificateStep, LeafAction};
 use crate::plan::client_certificates::ClientCertificateStep;
 use crate::plan::object_inputs::object_inputs;
 use crate::token::Token;
 
-pub use cluster_view::{ClusterView, Hashes, Slot};
+pub use cluster_view::{ClusterView, DesiredPod, Hashes};
 pub use hibernate::{applied_pods, stall as hibernation_stall};
 pub use rebuild::approved as approved_rebuild;
 pub(crate) use upgrade::requested_restart;
@@ -84,7 +84,7 @@ pub(crate) use upgrade::requested_restart;
 #[derive(Debug)]
 pub struct Plan<'a> {
     pub cluster: &'a Cluster,
-    pub observed: &'a Observed,
+    pub observed: &'a ObservedCluster,
     /// The cluster is paused, its nodes are too old, or its groups are not saved in the status yet. Only the status and
     /// missing or expiring certificates are written.
     pub is_idle: bool,
@@ -101,7 +101,7 @@ pub struct Plan<'a> {
 /// Errors: access settings that the nodes would reject.
 pub fn plan<'a>(
     cluster: &'a Cluster,
-    observed: &'a Observed,
+    observed: &'a ObservedCluster,
     fresh: &mut dyn FnMut() -> Token,
 ) -> Result<Plan<'a>, Vec<Problem>> {
     let access = access::plan(cluster, observed, fresh);
@@ -241,7 +241,7 @@ pub struct Stall {
 
 /// An operation's next step.
 #[derive(Debug, Clone, PartialEq)]
-enum Next {
+enum NextStep {
     /// Perform this action, under this step name.
     Do(&'static str, PlannedAction),
     /// Wait under this step name, with a status message.
@@ -254,7 +254,7 @@ enum Next {
     Done(Box<SavedState>),
 }
 
-impl Next {
+impl NextStep {
     fn send(pod: &str, step: &'static str, command: Command) -> Self {
         let pod = pod.to_owned();
         Self::Do(step, PlannedAction::SendCommand { pod, command })
@@ -288,7 +288,7 @@ pub(crate) fn founder(cluster: &Cluster) -> String {
 }
 
 /// Chooses the next action and the state to save.
-pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decision {
+pub fn decide(cluster: &Cluster, observed: &ObservedCluster, hashes: &Hashes) -> Decision {
     decide_on(&ClusterView::new(cluster, observed, hashes))
 }
 
@@ -352,17 +352,19 @@ fn next_decision(view: &ClusterView<'_>) -> Decision {
         OperationKind::RotateCA => rotate::step(view, &saved),
     };
     match yield_to_replacement(view, &saved, next) {
-        Next::Do(step, action) => with_action(saved, step, action, observed),
-        Next::Wait(step, message) => Decision::new(at_step(saved, step, observed), message, poll_interval(observed)),
-        Next::Stall(stalled) => Decision {
+        NextStep::Do(step, action) => with_action(saved, step, action, observed),
+        NextStep::Wait(step, message) => {
+            Decision::new(at_step(saved, step, observed), message, poll_interval(observed))
+        }
+        NextStep::Stall(stalled) => Decision {
             stalled: Some(stalled.clone()),
             ..Decision::new(saved, stalled.message, REQUEUE_IDLE)
         },
-        Next::Save(step, updated) => {
+        NextStep::Save(step, updated) => {
             let message = messages::describe_operation(&updated.operation);
             save_only(at_step(*updated, step, observed), message)
         }
-        Next::Done(mut finished) => {
+        NextStep::Done(mut finished) => {
             let message = format!("done: {}", messages::describe_operation(&finished.operation));
             finished.end();
             // The next operation may be due, so the cluster is not ready before the next decision.
@@ -376,15 +378,15 @@ fn next_decision(view: &ClusterView<'_>) -> Decision {
 
 /// An operation that waits for all nodes would wait forever for a node that lost its volume. So it yields the lock to
 /// the replacement of that node, or reports the manual step that is needed first.
-fn yield_to_replacement(view: &ClusterView<'_>, saved: &SavedState, next: Next) -> Next {
+fn yield_to_replacement(view: &ClusterView<'_>, saved: &SavedState, next: NextStep) -> NextStep {
     let operation = &saved.operation;
     let waits_for_all = matches!(operation.kind, OperationKind::RotateCA | OperationKind::ScaleDown);
-    if !waits_for_all || !matches!(next, Next::Wait(..) | Next::Stall(_)) {
+    if !waits_for_all || !matches!(next, NextStep::Wait(..) | NextStep::Stall(_)) {
         return next;
     }
     match replace::due(view) {
-        Due::Begin { target, .. } if target.pod != operation.target => Next::done(saved),
-        Due::Blocked(stall) => Next::Stall(stall),
+        OperationReadiness::Begin { target, .. } if target.pod != operation.target => NextStep::done(saved),
+        OperationReadiness::Blocked(stall) => NextStep::Stall(stall),
         _ => next,
     }
 }
@@ -439,15 +441,15 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     let (mut stalled, mut waits) = (None, None);
     for due in candidates {
         match due {
-            Due::Begin { kind, target, message } => {
+            OperationReadiness::Begin { kind, target, message } => {
                 saved.begin(kind, target.pod, now);
                 saved.operation.target_id = target.member.map(|id| id.to_string());
                 saved.operation.target_uid = target.uid;
                 return save_only(saved, message);
             }
-            Due::Blocked(stall) => stalled = stalled.or(Some(stall)),
-            Due::Waits(message) => waits = waits.or(Some(message)),
-            Due::No => {}
+            OperationReadiness::Blocked(stall) => stalled = stalled.or(Some(stall)),
+            OperationReadiness::Waits(message) => waits = waits.or(Some(message)),
+            OperationReadiness::No => {}
         }
     }
     if let Some((pod, format)) = upgrade::finalize_due(view) {
@@ -488,7 +490,7 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
 }
 
 /// The requeue interval while waiting. Until a pod has an IP there is no node to poll, and the pod watch reports that.
-fn poll_interval(observed: &Observed) -> Duration {
+fn poll_interval(observed: &ObservedCluster) -> Duration {
     if observed.has_nodes_to_poll() {
         REQUEUE_BUSY
     } else {
@@ -498,7 +500,7 @@ fn poll_interval(observed: &Observed) -> Duration {
 
 /// Whether an operation is due.
 #[derive(Debug, Clone, PartialEq)]
-enum Due {
+enum OperationReadiness {
     No,
     /// The operation is due but needs manual intervention first.
     Blocked(Stall),
@@ -519,7 +521,7 @@ struct Target {
     uid: Option<String>,
 }
 
-impl Due {
+impl OperationReadiness {
     fn stall(reason: &'static str, message: impl Into<String>) -> Self {
         let message = message.into();
         Self::Blocked(Stall { reason, message })
@@ -548,7 +550,7 @@ fn save_only(saved: SavedState, message: String) -> Decision {
 
 /// A decision with an action. The attempt counter changes the saved state, so the status write conflicts for an
 /// operator with a stale resource version, and only one of two operators acts.
-fn with_action(saved: SavedState, step: &'static str, action: PlannedAction, observed: &Observed) -> Decision {
+fn with_action(saved: SavedState, step: &'static str, action: PlannedAction, observed: &ObservedCluster) -> Decision {
     let mut saved = at_step(saved, step, observed);
     saved.operation.attempts += 1;
     let message = messages::describe_action(&action, observed);
@@ -559,7 +561,7 @@ fn with_action(saved: SavedState, step: &'static str, action: PlannedAction, obs
 }
 
 /// Records the step and, if it changed, its start time.
-fn at_step(mut saved: SavedState, step: &'static str, observed: &Observed) -> SavedState {
+fn at_step(mut saved: SavedState, step: &'static str, observed: &ObservedCluster) -> SavedState {
     if saved.operation.kind != OperationKind::None && saved.operation.step.as_deref() != Some(step) {
         saved.operation.step = Some(step.to_owned());
         saved.operation.step_started_at = Some(Time(observed.now));

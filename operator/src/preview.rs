@@ -30,7 +30,7 @@ use crate::cluster::tenants::Candidate;
 use crate::cluster::{Cluster, Environment, Lookups, Problem, last_valid, pod_template};
 use crate::names;
 use crate::objects::Objects;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::{ClusterView, plan, requested_restart};
 use crate::token::Token;
 use crate::validate::validate;
@@ -143,7 +143,7 @@ impl Preview {
 /// The effects of going from `current` to `edited`. `observed` needs only the saved state, StatefulSets, pods and claims.
 ///
 /// Errors: the problems for which the operator would not apply the edit.
-pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> Result<Preview, Vec<Problem>> {
+pub fn preview(current: &Resources, edited: &Resources, observed: &ObservedCluster) -> Result<Preview, Vec<Problem>> {
     let environment = environment(&current.cluster);
     let lookups = Lookups {
         oldest_version: current
@@ -160,7 +160,7 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
         let running = last_valid::resource(&current.cluster, false).ok_or(problems)?;
         validate(&running, &lookups, &environment)
     });
-    let mut observed = Observed {
+    let mut observed = ObservedCluster {
         lookups,
         ..observed.clone()
     };
@@ -215,7 +215,7 @@ pub fn preview(current: &Resources, edited: &Resources, observed: &Observed) -> 
     Ok(preview)
 }
 
-fn objects(cluster: &Cluster, observed: &Observed) -> Result<Objects, Vec<Problem>> {
+fn objects(cluster: &Cluster, observed: &ObservedCluster) -> Result<Objects, Vec<Problem>> {
     Ok(plan(cluster, observed, &mut Token::random)?.objects)
 }
 
@@ -284,7 +284,12 @@ fn after_restart(resource: &TracingCluster) -> TracingCluster {
 
 /// Finds the faults that validation lets through: a forbidden version, a new mistake in the pod template, and an edited tenant
 /// that is invalid.
-fn check(current: &Resources, edited: &Resources, after: &Cluster, observed: &Observed) -> Result<(), Vec<Problem>> {
+fn check(
+    current: &Resources,
+    edited: &Resources,
+    after: &Cluster,
+    observed: &ObservedCluster,
+) -> Result<(), Vec<Problem>> {
     let running = observed.lookups.oldest_version.as_ref();
     let finalized = observed.saved.finalized_version.as_deref();
     let refusal = running.and_then(|running| version::refused(running, &after.version, finalized));

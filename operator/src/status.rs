@@ -33,7 +33,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Serialize;
 
-use crate::apply::Applied;
+use crate::apply::AppliedState;
 use crate::cluster::last_valid::{self, Hold};
 use crate::observe::rollouts::sort_and_bound;
 use crate::plan::{ClusterView, Plan};
@@ -88,7 +88,7 @@ fn with_hold(
 }
 
 /// The status after a plan was applied.
-pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied<'_>) -> TracingClusterStatus {
+pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &AppliedState<'_>) -> TracingClusterStatus {
     let Plan {
         cluster,
         observed,

@@ -17,7 +17,7 @@ use crate::apply::objects::apply_single;
 use crate::cluster::Cluster;
 use crate::cluster::last_valid::Hold;
 use crate::objects::{account, copy};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::observe::workload::observed_pod;
 use crate::ownership::advice;
 use crate::plan::deadline;
@@ -32,7 +32,11 @@ enum Progress {
 }
 
 /// Runs the Job. Returns the state to report, and whether the blocks are copied.
-pub(crate) async fn step(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<(Hold, bool), kube::Error> {
+pub(crate) async fn step(
+    client: &Client,
+    cluster: &Cluster,
+    observed: &ObservedCluster,
+) -> Result<(Hold, bool), kube::Error> {
     if cluster.is_paused() {
         let text = "the blocks are copied into the bucket after the pause";
         return Ok((Hold::new("Paused", ConditionType::Paused, "Asked", text), false));
@@ -60,7 +64,7 @@ pub(crate) async fn step(client: &Client, cluster: &Cluster, observed: &Observed
     Ok((hold, matches!(progress, Progress::Copied)))
 }
 
-async fn progress(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<Progress, kube::Error> {
+async fn progress(client: &Client, cluster: &Cluster, observed: &ObservedCluster) -> Result<Progress, kube::Error> {
     if let Some((_, problem)) = &observed.lookups.credentials_problem {
         return Ok(Progress::Failed(problem.clone()));
     }

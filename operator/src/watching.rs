@@ -20,7 +20,7 @@ use crate::names;
 use crate::objects::DiscoveredKinds;
 use crate::observe::lookup::depends_on;
 use crate::orphans;
-use crate::parsed::Parsed;
+use crate::parsed::ParsedResource;
 use crate::refusal::tolerate;
 
 /// Discovers which optional third-party kinds the API server serves.
@@ -55,7 +55,7 @@ pub async fn run(
     // Watches end before the server's own timeout, and before load balancers cut idle connections.
     let config = || watcher::Config::default().timeout(200);
     let ours = || config().labels(names::MANAGED_BY_US);
-    let clusters: Api<Parsed<TracingCluster>> = scoped(&client, namespace);
+    let clusters: Api<ParsedResource<TracingCluster>> = scoped(&client, namespace);
     let selected = labels.map_or_else(config, |labels| config().labels(labels));
     let (reader, writer) = reflector::store();
     context.add_store(reader.clone());
@@ -75,12 +75,12 @@ pub async fn run(
         let name = pod.labels().get(names::CLUSTER)?;
         Some(ObjectRef::<TracingCluster>::new(name).within(&pod.namespace()?))
     };
-    let of_tenant = |tenant: Parsed<TracingTenant>| {
+    let of_tenant = |tenant: ParsedResource<TracingTenant>| {
         let reference = &tenant.resource.spec.cluster_ref;
         let namespace = reference.namespace.clone().or_else(|| tenant.namespace())?;
         Some(ObjectRef::<TracingCluster>::new(&reference.name).within(&namespace))
     };
-    let tenants = watcher(scoped::<Parsed<TracingTenant>>(&client, namespace), config())
+    let tenants = watcher(scoped::<ParsedResource<TracingTenant>>(&client, namespace), config())
         .default_backoff()
         .touched_objects()
         .predicate_filter(
@@ -137,7 +137,7 @@ async fn run_tenants(
         () = stop.clone() => return,
     }
     let (reader, writer) = reflector::store();
-    let tenants = scoped::<Parsed<TracingTenant>>(&context.client, namespace);
+    let tenants = scoped::<ParsedResource<TracingTenant>>(&context.client, namespace);
     let changed = watcher(tenants, watcher::Config::default().timeout(200))
         .default_backoff()
         .reflect(writer)
@@ -152,7 +152,7 @@ async fn run_tenants(
 }
 
 /// The cache may hold stand-ins, because a reconciliation reads its resource again.
-fn with_stand_in<K>(event: watcher::Event<Parsed<K>>) -> watcher::Event<K> {
+fn with_stand_in<K>(event: watcher::Event<ParsedResource<K>>) -> watcher::Event<K> {
     use watcher::Event::{Apply, Delete, Init, InitApply, InitDone};
     match event {
         Apply(parsed) => Apply(parsed.resource),

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde_json::json;
 use tokio::task::JoinSet;
 use vivace_e2e::client::{Otlp, Reply};
-use vivace_e2e::ledger::{Ledger, Verdict};
+use vivace_e2e::ledger::{Ledger, LedgerViolations};
 use vivace_e2e::process::Node;
 use vivace_e2e::s3::{Availability, Op, Rule, S3Options, S3Server, Toxic};
 use vivace_e2e::spans::{Workload, mix};
@@ -167,7 +167,7 @@ impl Run {
                 Store::Healthy => self.assert_clean(&node, &when).await,
                 Store::Failing => self.assert_complete_responses_clean(&node, &when).await,
                 // Each of thousands of reads would wait until its retries are exhausted.
-                Store::Unreachable => Verdict::default(),
+                Store::Unreachable => LedgerViolations::default(),
             };
         }
         let until = ACKS_BEFORE_CRASH.0 + draw % (ACKS_BEFORE_CRASH.1 - ACKS_BEFORE_CRASH.0);
@@ -203,8 +203,8 @@ impl Run {
         node.stop().await.unwrap();
     }
 
-    async fn assert_clean(&self, node: &Node, when: &str) -> Verdict {
-        let mut sum = Verdict::default();
+    async fn assert_clean(&self, node: &Node, when: &str) -> LedgerViolations {
+        let mut sum = LedgerViolations::default();
         for tenant in TENANTS {
             let verdict = read_everything(node, &self.ledger, tenant).await;
             sum.absorb(verdict.unwrap_or_else(|error| panic!("{when}: {error:#}")));
@@ -218,8 +218,8 @@ impl Run {
     }
 
     /// Complete responses must be correct, and all others must report missing data.
-    async fn assert_complete_responses_clean(&self, node: &Node, when: &str) -> Verdict {
-        let (mut sum, mut missing) = (Verdict::default(), 0);
+    async fn assert_complete_responses_clean(&self, node: &Node, when: &str) -> LedgerViolations {
+        let (mut sum, mut missing) = (LedgerViolations::default(), 0);
         for tenant in TENANTS {
             let (verdict, left_out) = read_available(node, &self.ledger, tenant).await.unwrap();
             sum.absorb(verdict);

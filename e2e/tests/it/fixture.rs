@@ -1,5 +1,5 @@
 //! The fixture for node tests: a scratch directory, the binary, settings that flush often, and readers that verify all
-//! of a tenant's spans into one [`Verdict`].
+//! of a tenant's spans into one [`LedgerViolations`].
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::Trac
 use prost::Message as _;
 use serde_json::{Value, json};
 use vivace_e2e::client::{Otlp, Reply, Tempo, TraceResponse, hex, http_client};
-use vivace_e2e::ledger::{Ledger, ReadResult, Verdict};
+use vivace_e2e::ledger::{Ledger, LedgerViolations, ReadResult};
 use vivace_e2e::process::{Node, NodeOptions, Scratch, vivace_bin};
 use vivace_e2e::spans::flatten;
 
@@ -119,7 +119,7 @@ pub(crate) async fn send(otlp: &mut Otlp, ledger: &Ledger, client: u16, first: u
 }
 
 /// Reads all of a tenant's traces in the ledger by id, and verifies them. A failed or partial response is an error.
-pub(crate) async fn read_everything(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<Verdict> {
+pub(crate) async fn read_everything(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<LedgerViolations> {
     let (verdict, incomplete) = read(node, ledger, tenant).await?;
     match incomplete.first() {
         Some(reason) => bail!("{} responses were incomplete, the first: {reason}", incomplete.len()),
@@ -129,12 +129,16 @@ pub(crate) async fn read_everything(node: &Node, ledger: &Ledger, tenant: &str) 
 
 /// Like [`read_everything`], for a store that may fail: failed and partial responses are left out of the verdict. Also
 /// returns their number.
-pub(crate) async fn read_available(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(Verdict, usize)> {
+pub(crate) async fn read_available(
+    node: &Node,
+    ledger: &Ledger,
+    tenant: &str,
+) -> anyhow::Result<(LedgerViolations, usize)> {
     let (verdict, incomplete) = read(node, ledger, tenant).await?;
     Ok((verdict, incomplete.len()))
 }
 
-async fn read(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(Verdict, Vec<String>)> {
+async fn read(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(LedgerViolations, Vec<String>)> {
     let tempo = Tempo::new(&node.http_url(), Some(tenant))?;
     let floor = ledger.floor();
     let responses: Vec<_> = futures::stream::iter(ledger.traces_of(tenant))

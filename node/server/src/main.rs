@@ -12,7 +12,7 @@ use access::exposure::Exposure;
 use anyhow::Context as _;
 use clap::Parser as _;
 use commands::cli::{Cli, Command, ServeArgs};
-use commands::output::{Escaped, Output, eprint_line};
+use commands::output::{EscapingWriter, Output, eprint_line};
 use context::NodeContext;
 use datastore::Node;
 use object_store_client::folder_move::FolderMove;
@@ -37,7 +37,7 @@ fn main() {
 
 fn run(command: Command) -> anyhow::Result<()> {
     let unescaped = &mut Output(std::io::stdout());
-    let out = &mut Escaped(Output(std::io::stdout()));
+    let out = &mut EscapingWriter(Output(std::io::stdout()));
     match command {
         Command::Version => Ok(writeln!(out, "vivace {} ({})", telemetry::VERSION, server::REVISION)?),
         Command::Completions { shell } => Ok(unescaped.write_all(&Cli::completions(shell))?),
@@ -67,7 +67,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Salvage(args) => runtime()?.block_on(commands::salvage::command(args, out)),
         Command::Import(args) => runtime()?.block_on(commands::import_export::import(args, out)),
         Command::Translate(command) => {
-            let report = &mut Escaped(Output(std::io::stderr()));
+            let report = &mut EscapingWriter(Output(std::io::stderr()));
             std::process::exit(commands::translate::command(command, unescaped, report)?)
         }
         Command::Export(args) => runtime()?.block_on(commands::import_export::export(args, out)),

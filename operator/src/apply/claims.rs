@@ -12,13 +12,13 @@ use serde_json::json;
 use crate::api::patch_params;
 use crate::cluster::{Cluster, location};
 use crate::names;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::growth;
 use crate::quantity;
 use crate::refusal::{message, tolerate};
 
 /// Returns why a claim may not grow, if the API server refuses that.
-pub(super) async fn write(client: &Client, cluster: &Cluster, observed: &Observed) -> Option<String> {
+pub(super) async fn write(client: &Client, cluster: &Cluster, observed: &ObservedCluster) -> Option<String> {
     let api = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &cluster.namespace);
     // A claim that has changed or vanished is seen by the next run.
     let patch = async |name: &str, patch: serde_json::Value| {

@@ -21,7 +21,7 @@ use crate::plan::Plan;
 
 /// One data source on one way into Grafana.
 #[derive(Debug)]
-pub struct Provisioned {
+pub struct ProvisionedDatasource {
     pub status: DatasourceStatus,
     delivery: Delivery,
     /// The spec asks for this way, instead of leaving it to discovery, or for something that this way cannot do.
@@ -29,7 +29,7 @@ pub struct Provisioned {
 }
 
 /// The verdict on a data source from all its ways: a requested way must not fail, and one must be confirmed.
-pub(crate) fn verdict<'a>(ways: impl IntoIterator<Item = &'a Provisioned>) -> Option<&'a Delivery> {
+pub(crate) fn verdict<'a>(ways: impl IntoIterator<Item = &'a ProvisionedDatasource>) -> Option<&'a Delivery> {
     let decisive = ways.into_iter().max_by_key(|way| match way.delivery {
         Delivery::Failed(_) if way.is_requested => 3,
         Delivery::Confirmed(_) => 2,
@@ -40,7 +40,7 @@ pub(crate) fn verdict<'a>(ways: impl IntoIterator<Item = &'a Provisioned>) -> Op
 }
 
 /// `by_api` has a result for each entry of `spec.grafana.api`.
-pub(super) fn provisioned(plan: &Plan<'_>, outcome: &Outcome, by_api: &[Synced]) -> Vec<Provisioned> {
+pub(super) fn provisioned(plan: &Plan<'_>, outcome: &Outcome, by_api: &[Synced]) -> Vec<ProvisionedDatasource> {
     let (cluster, objects) = (plan.cluster, &plan.objects);
     let refused = outcome
         .failed
@@ -84,7 +84,7 @@ pub(super) fn provisioned(plan: &Plan<'_>, outcome: &Outcome, by_api: &[Synced])
                 state: state.to_owned(),
                 message,
             };
-            all.push(Provisioned {
+            all.push(ProvisionedDatasource {
                 status,
                 delivery,
                 is_requested: is_requested || has_problem,

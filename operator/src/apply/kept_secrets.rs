@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::missing_entries;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::ownership::{self, Owner};
 use crate::refusal::tolerate;
 
@@ -35,7 +35,7 @@ fn selector(cluster: &str) -> String {
 
 /// Removes any owner reference to the cluster from the Secrets read in this run, and gives them `spec.commonMetadata`.
 /// Token Secrets are reconciled anyway.
-pub(super) async fn keep(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<(), Error> {
+pub(super) async fn keep(client: &Client, cluster: &Cluster, observed: &ObservedCluster) -> Result<(), Error> {
     let owner = Owner::from(cluster.locator());
     let (between_nodes, for_clients) = (&observed.certificate_secrets, &observed.client_tls_secrets);
     let ledger = observed.token_secrets.stored.as_ref();

@@ -10,10 +10,10 @@ use serde_json::json;
 
 use crate::api::patch_params;
 use crate::names;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::refusal::{message, tolerate};
 
-pub(super) async fn protect(client: &Client, namespace: &str, observed: &Observed) {
+pub(super) async fn protect(client: &Client, namespace: &str, observed: &ObservedCluster) {
     let api = Api::<Pod>::namespaced(client.clone(), namespace);
     for (name, is_local) in &observed.external_state.placement.local_volumes {
         let pod = &observed.pods[name];

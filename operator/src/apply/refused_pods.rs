@@ -10,13 +10,13 @@ use serde_json::json;
 
 use crate::api::patch_params;
 use crate::names;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::refusal::message;
 
 /// The annotation changes only this often, because each change also causes a reconciliation.
 const RETRY_SECONDS: i64 = 20;
 
-pub(super) async fn retry(client: &Client, namespace: &str, observed: &Observed) {
+pub(super) async fn retry(client: &Client, namespace: &str, observed: &ObservedCluster) {
     let api = Api::<StatefulSet>::namespaced(client.clone(), namespace);
     let second = observed.now.as_second() / RETRY_SECONDS * RETRY_SECONDS;
     for (name, set) in observed.sets.iter().filter(|(_, set)| set.refusal.is_some()) {

@@ -14,9 +14,9 @@ use kube::{Client, Error, ResourceExt as _};
 use serde_json::json;
 
 use crate::cluster::adoption::StoredTenants;
-use crate::cluster::tenants::{SHORTEST, Verdict};
+use crate::cluster::tenants::{SHORTEST, TenantValidation};
 use crate::names;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::refusal::tolerate;
 
 /// Margin after the shortest retention: several of the retention runs that remove expired blocks from the catalog.
@@ -32,8 +32,8 @@ pub enum FinalizerStep {
 /// Whether to add, remove or keep the finalizer. `verdict` and `observed` are `None` without a cluster.
 pub fn decide(
     tenant: &TracingTenant,
-    verdict: Option<&Verdict>,
-    observed: Option<&Observed>,
+    verdict: Option<&TenantValidation>,
+    observed: Option<&ObservedCluster>,
     now: Timestamp,
 ) -> FinalizerStep {
     let has_finalizer = tenant
@@ -101,8 +101,8 @@ mod tests {
         crate::test_yaml::parse(&text)
     }
 
-    fn verdict(is_ok: bool) -> Verdict {
-        Verdict {
+    fn verdict(is_ok: bool) -> TenantValidation {
+        TenantValidation {
             grants: Vec::new(),
             has_views: false,
             privacy_problem: None,
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn the_finalizer_is_removed_once_the_spans_have_expired() {
-        let observed = Observed::default();
+        let observed = ObservedCluster::default();
         let deleted = Some("2026-11-22T00:00:00Z");
         let held = tenant("Delete", names::FINALIZER, deleted);
         let at = |text: &str| text.parse::<Timestamp>().unwrap();

@@ -55,7 +55,7 @@ pub enum Rejection {
 
 /// The result of validating one TracingTenant.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Verdict {
+pub struct TenantValidation {
     pub namespace: String,
     pub name: String,
     pub uid: String,
@@ -79,7 +79,7 @@ pub struct Verdict {
     pub is_leaving: bool,
 }
 
-impl Verdict {
+impl TenantValidation {
     /// Whether this is the verdict on `tenant`.
     pub(crate) fn is_about(&self, tenant: &TracingTenant) -> bool {
         tenant.metadata.name.as_ref() == Some(&self.name) && tenant.metadata.namespace.as_ref() == Some(&self.namespace)
@@ -102,7 +102,7 @@ pub struct Tenants {
     /// Why the limits of an accepted TracingTenant are not in effect, by tenant id.
     pub problems: BTreeMap<String, String>,
     /// Sorted by namespace and name.
-    pub verdicts: Vec<Verdict>,
+    pub verdicts: Vec<TenantValidation>,
 }
 
 /// Id of a tenant: from the spec, or the resource's name.
@@ -251,7 +251,7 @@ pub(crate) fn resolve(
         };
         let written_grants = &tenant.spec.access.grants;
         let grants = privacy::valid_grants(tenant, &hidden);
-        tenants.verdicts.push(Verdict {
+        tenants.verdicts.push(TenantValidation {
             namespace: own,
             name: tenant.name_any(),
             uid: tenant.uid().unwrap_or_default(),
@@ -524,7 +524,7 @@ impl Tenants {
     }
 
     /// The first limit, rule or grant of an accepted tenant that is not in effect as written.
-    pub(crate) fn invalid_rule(&self, verdict: &Verdict, tenant: &TracingTenant) -> Option<String> {
+    pub(crate) fn invalid_rule(&self, verdict: &TenantValidation, tenant: &TracingTenant) -> Option<String> {
         let of_limits = self.problems.get(&verdict.tenant_id).cloned();
         of_limits
             .or_else(|| retention_rules::problem(&tenant.spec.retention))
@@ -532,7 +532,7 @@ impl Tenants {
     }
 
     /// Accepted tenants that are not being deleted.
-    pub fn active(&self) -> impl Iterator<Item = &Verdict> {
+    pub fn active(&self) -> impl Iterator<Item = &TenantValidation> {
         self.verdicts
             .iter()
             .filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving)
@@ -544,14 +544,14 @@ impl Tenants {
 pub(crate) fn oldest_first<'a>(
     cluster: &'a Cluster,
     candidates: &'a [Candidate],
-) -> Vec<(&'a Verdict, &'a TracingTenant)> {
+) -> Vec<(&'a TenantValidation, &'a TracingTenant)> {
     let active = cluster.tenants.active();
-    let by_uid: HashMap<&str, &Verdict> = active.map(|verdict| (verdict.uid.as_str(), verdict)).collect();
+    let by_uid: HashMap<&str, &TenantValidation> = active.map(|verdict| (verdict.uid.as_str(), verdict)).collect();
     let found = candidates.iter().filter_map(|candidate| {
         let uid = candidate.tenant.metadata.uid.as_deref()?;
         Some((*by_uid.get(uid)?, &candidate.tenant))
     });
-    let mut tenants: Vec<(&Verdict, &TracingTenant)> = found.collect();
+    let mut tenants: Vec<(&TenantValidation, &TracingTenant)> = found.collect();
     tenants.sort_by_cached_key(|(verdict, tenant)| {
         let created = tenant.creation_timestamp().map_or(Timestamp::MAX, |time| time.0);
         (created, namespaced_name(verdict))
@@ -560,7 +560,7 @@ pub(crate) fn oldest_first<'a>(
 }
 
 /// `namespace/name` of the TracingTenant.
-pub fn namespaced_name(verdict: &Verdict) -> String {
+pub fn namespaced_name(verdict: &TenantValidation) -> String {
     format!("{}/{}", verdict.namespace, verdict.name)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Maps are merged, lists of named items are merged by name, and other lists are appended to. **Always holds:** the
 //! overlay cannot change our container's command, ports and probes, the volumes "data", "config" and "tls", or our
-//! labels. Attempts to do so are listed in [`Ignored`].
+//! labels. Attempts to do so are listed in [`IgnoredPaths`].
 
 use crds::cluster::placement::PodTemplate;
 use k8s_openapi::api::core::v1::{Container, PodTemplateSpec};
@@ -10,13 +10,13 @@ use serde_json::{Map, Value};
 
 /// Paths of the overlay that were ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Ignored(pub Vec<String>);
+pub struct IgnoredPaths(pub Vec<String>);
 
 /// Volumes that the overlay may not replace.
 const VOLUMES: [&str; 3] = ["data", "config", "tls"];
 
 /// Our template with the overlay merged in. `own` is the name of our container.
-pub(super) fn apply(ours: PodTemplateSpec, own: &str, overlay: &PodTemplate) -> (PodTemplateSpec, Ignored) {
+pub(super) fn apply(ours: PodTemplateSpec, own: &str, overlay: &PodTemplate) -> (PodTemplateSpec, IgnoredPaths) {
     let mut ignored = Vec::new();
     let mut merged = ours.clone();
     if !overlay.spec.is_empty() {
@@ -49,7 +49,7 @@ pub(super) fn apply(ours: PodTemplateSpec, own: &str, overlay: &PodTemplate) -> 
             present.insert(key.clone(), value.clone());
         }
     }
-    (merged, Ignored(ignored))
+    (merged, IgnoredPaths(ignored))
 }
 
 /// The overlay without the volumes whose names are reserved ([`VOLUMES`]).

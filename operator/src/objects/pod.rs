@@ -19,7 +19,7 @@ use kube::core::ObjectMeta;
 use settings::Period;
 
 use super::bucket_access::{self, BucketAccess};
-use super::overlay::{self, Ignored};
+use super::overlay::{self, IgnoredPaths};
 use super::pod_parts::{
     self, CONFIG, CONFIG_VOLUME, FILE_MODE, PEER_TLS, config_map_volume, only_key, port, read_only_mount,
     secret_volume, variable,
@@ -58,7 +58,11 @@ const REMOTE_CLUSTERS: &str = "remote-clusters";
 const RECEIVERS: &str = "span-metrics";
 
 /// The pod template of a group, its hash, and the ignored parts of the overlay.
-pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> (PodTemplateSpec, String, Ignored) {
+pub(super) fn template(
+    cluster: &Cluster,
+    group: &Group,
+    given: &ObjectInputs,
+) -> (PodTemplateSpec, String, IgnoredPaths) {
     let ours = placement::place(ours(cluster, group, given), cluster);
     let (mut template, ignored) = overlay::apply(ours, names::CONTAINER, &cluster.spec.pod_template);
     add_common_metadata(template.metadata.get_or_insert_default(), cluster);

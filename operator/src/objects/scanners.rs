@@ -16,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
 
 use super::bucket_access::{self, BucketAccess};
-use super::overlay::{self, Ignored};
+use super::overlay::{self, IgnoredPaths};
 use super::pod_parts::{self, CONFIG, CONFIG_VOLUME, PEER_TLS};
 use super::{
     ObjectInputs, OptionalObjects, account, add_common_metadata, config_map, config_map_of, labelled, placement, policy,
@@ -157,7 +157,7 @@ fn account_name(cluster: &Cluster, pool: &ScannerPool) -> String {
 }
 
 /// The pod template, and the ignored parts of the overlay.
-pub(crate) fn template(cluster: &Cluster, pool: &ScannerPool, release: &Release) -> (PodTemplateSpec, Ignored) {
+pub(crate) fn template(cluster: &Cluster, pool: &ScannerPool, release: &Release) -> (PodTemplateSpec, IgnoredPaths) {
     let (spec, access) = (&pool.spec, access(cluster, pool));
     let mut labels = names::labels(&cluster.name);
     labels.extend(names::scanner_selector(&cluster.name));

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpe
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::ObjectMeta;
 
-use super::overlay::Ignored;
+use super::overlay::IgnoredPaths;
 use super::{ObjectInputs, metadata, missing_entries, pod};
 use crate::cluster::{Cluster, Group};
 use crate::names;
@@ -46,7 +46,7 @@ pub(super) fn build(
     group: &Group,
     pods: u32,
     given: &ObjectInputs,
-) -> (StatefulSet, String, Ignored) {
+) -> (StatefulSet, String, IgnoredPaths) {
     let name = names::set(&cluster.name, &group.name);
     let (template, hash, ignored) = pod::template(cluster, group, given);
     let mut selector = names::selector(&cluster.name);

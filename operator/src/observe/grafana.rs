@@ -25,8 +25,8 @@ use crate::names;
 use crate::objects::DiscoveredKinds;
 use crate::objects::grafana::conflicts::{Entry, History};
 use crate::objects::grafana::inventory::{
-    Coverage, Foreign, ForeignResource, Grafanas, Instance, Inventory, LOKI, LabelledObject, MountedFiles, PROMETHEUS,
-    Scope, host_of, is_uid,
+    Coverage, ForeignDatasource, ForeignResource, Grafanas, Instance, Inventory, LOKI, LabelledObject, MountedFiles,
+    PROMETHEUS, Scope, host_of, is_uid,
 };
 use crate::objects::grafana::provisioning::{Contents, WrittenFile};
 use crate::objects::sidecar::{DATASOURCES, Sidecar, Sidecars, is_for_sidecar};
@@ -153,7 +153,7 @@ async fn read_files(
         grafanas.labelled.push(labelled(
             &map.metadata,
             CONFIG_MAP,
-            files.flat_map(Foreign::in_file).collect(),
+            files.flat_map(ForeignDatasource::in_file).collect(),
         ));
         sidecars.labelled.extend(map.namespace());
     }
@@ -194,7 +194,7 @@ fn owner_of(metadata: &ObjectMeta) -> Option<String> {
 }
 
 /// The data sources that another TracingCluster names in the annotation of its object.
-fn claims(cluster: &Cluster, metadata: &ObjectMeta) -> Vec<Foreign> {
+fn claims(cluster: &Cluster, metadata: &ObjectMeta) -> Vec<ForeignDatasource> {
     let owner = owner_of(metadata).filter(|owner| *owner != format!("{}/{}", cluster.namespace, cluster.name));
     let annotation = owner
         .as_ref()
@@ -203,9 +203,9 @@ fn claims(cluster: &Cluster, metadata: &ObjectMeta) -> Vec<Foreign> {
     let entries: Vec<Value> = annotation
         .and_then(|text| serde_json::from_str(text).ok())
         .unwrap_or_default();
-    let sources = entries.iter().map(|entry| Foreign {
+    let sources = entries.iter().map(|entry| ForeignDatasource {
         owner: owner.clone(),
-        ..Foreign::of(entry)
+        ..ForeignDatasource::of(entry)
     });
     sources.collect()
 }
@@ -236,7 +236,7 @@ async fn mounted(client: &Client, pod: &Pod, known: &mut MountedMaps) -> Result<
         }
         let is_mounted = |name: &String| mount.sub_path.as_ref().map_or(is_yaml(name), |path| path == name);
         let files = known[&key].iter().filter(|(name, _)| is_mounted(name));
-        sources.extend(files.flat_map(|(_, file)| Foreign::in_file(file)));
+        sources.extend(files.flat_map(|(_, file)| ForeignDatasource::in_file(file)));
     }
     Ok(MountedFiles {
         namespace,
@@ -292,7 +292,7 @@ async fn read_resources(client: &Client, cluster: &Cluster, grafanas: &mut Grafa
     .await?
     {
         let spec = &resource.data["spec"];
-        let mut source = Foreign::of(&spec["datasource"]);
+        let mut source = ForeignDatasource::of(&spec["datasource"]);
         let chosen = spec["uid"].as_str().filter(|uid| is_uid(uid)).map(str::to_owned);
         source.uid = chosen.or(source.uid).or(resource.uid());
         source.owner = owner_of(&resource.metadata);
@@ -306,7 +306,7 @@ async fn read_resources(client: &Client, cluster: &Cluster, grafanas: &mut Grafa
     Ok(())
 }
 
-fn entry_of(source: Foreign) -> Entry {
+fn entry_of(source: ForeignDatasource) -> Entry {
     Entry {
         name: source.name,
         uid: source.uid.unwrap_or_default(),
@@ -330,11 +330,11 @@ async fn inventory_of(
             let (_, kind) = [("logs", LOKI), ("metrics", PROMETHEUS)]
                 .into_iter()
                 .find(|(name, _)| *name == link.name)?;
-            Some(Foreign {
+            Some(ForeignDatasource {
                 name: link.datasource_name.clone()?,
                 uid: link.datasource_uid.clone(),
                 kind: kind.to_owned(),
-                ..Foreign::default()
+                ..ForeignDatasource::default()
             })
         });
         Inventory {
@@ -353,7 +353,7 @@ async fn list_by_api(client: &Client, cluster: &Cluster, api: &GrafanaApi) -> Re
         history: History::default(),
     };
     for fields in session.list().await? {
-        let mut source = Foreign::of(&fields);
+        let mut source = ForeignDatasource::of(&fields);
         source.owner = fields["jsonData"][OWNER].as_str().map(str::to_owned);
         // One without any cluster's mark is adopted, so that it can move here from another way of provisioning.
         let has_our_uid = source

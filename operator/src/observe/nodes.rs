@@ -11,7 +11,7 @@ use crate::admin::{AdminError, Command, NodeAddress, NodeStatus};
 use crate::cluster::locator::Locator;
 use crate::names;
 use crate::objects::client_tls::{ClientCa, Hosts};
-use crate::observe::state::{Observed, ObservedPod};
+use crate::observe::state::{ObservedCluster, ObservedPod};
 
 /// The admin client for a cluster's nodes.
 #[derive(Debug, Clone)]
@@ -22,7 +22,7 @@ pub enum Nodes {
 
 impl Nodes {
     /// Authenticates with the peer certificate, or with the operator's token at a standalone node.
-    pub fn of(cluster: Locator<'_>, http: reqwest::Client, observed: &Observed) -> Self {
+    pub fn of(cluster: Locator<'_>, http: reqwest::Client, observed: &ObservedCluster) -> Self {
         if !cluster.is_single {
             return Self::Http(HttpAdmin::new(http, observed.certificate_secrets.trust()));
         }

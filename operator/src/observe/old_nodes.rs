@@ -7,11 +7,11 @@
 use crds::TracingCluster;
 use crds::cluster::placement::Image;
 
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::version;
 
 /// The version of old nodes that run, or that the spec would start again.
-pub fn find(resource: &TracingCluster, observed: &Observed, operator_version: &str) -> Option<String> {
+pub fn find(resource: &TracingCluster, observed: &ObservedCluster, operator_version: &str) -> Option<String> {
     let last_reported = resource.status.as_ref().and_then(|status| status.version.as_deref());
     if observed.is_stopped() {
         let of_sets = observed.sets.values().filter_map(|set| set.version.as_deref());

@@ -12,7 +12,7 @@ use kube::{Client, ResourceExt as _};
 
 use super::machines::Reach;
 use super::scheduler;
-use super::state::{Observed, ObservedPod};
+use super::state::{ObservedCluster, ObservedPod};
 use super::storage_class::NewClass;
 use crate::cluster::Cluster;
 use crate::names;
@@ -50,7 +50,11 @@ pub struct Obstacle {
     pub has_other_machine: bool,
 }
 
-pub(super) async fn read(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<Placement, kube::Error> {
+pub(super) async fn read(
+    client: &Client,
+    cluster: &Cluster,
+    observed: &ObservedCluster,
+) -> Result<Placement, kube::Error> {
     let machines = tolerate(&[403], machines_of_pods(client, observed).await)?.unwrap_or_default();
     let zone_key = &cluster.spec.topology.zone_key;
     let zones = machines
@@ -79,7 +83,7 @@ pub(super) fn zone_of<'a>(machine: &'a Node, zone_key: &str) -> Option<&'a Strin
 }
 
 /// The machine of each pod that has one.
-async fn machines_of_pods(client: &Client, observed: &Observed) -> Result<BTreeMap<String, Node>, kube::Error> {
+async fn machines_of_pods(client: &Client, observed: &ObservedCluster) -> Result<BTreeMap<String, Node>, kube::Error> {
     let api = Api::<Node>::all(client.clone());
     let wanted: BTreeSet<&str> = observed
         .pods
@@ -121,7 +125,7 @@ async fn count_zones(client: &Client, key: &str, of_pods: &BTreeMap<String, Stri
     Ok(zones.len().min(2))
 }
 
-async fn reach_of(client: &Client, observed: &Observed, pod: &str) -> Result<Option<Reach>, kube::Error> {
+async fn reach_of(client: &Client, observed: &ObservedCluster, pod: &str) -> Result<Option<Reach>, kube::Error> {
     match observed
         .claims
         .get(&names::claim(pod))
@@ -135,7 +139,7 @@ async fn reach_of(client: &Client, observed: &Observed, pod: &str) -> Result<Opt
 async fn obstacles(
     client: &Client,
     cluster: &Cluster,
-    observed: &Observed,
+    observed: &ObservedCluster,
     machines: &BTreeMap<String, Node>,
 ) -> Result<BTreeMap<String, Obstacle>, kube::Error> {
     let mut obstacles = BTreeMap::new();
@@ -197,13 +201,13 @@ pub(super) fn selecting(pod: &PodSpec) -> ListParams {
     ListParams::default().labels(&labels.join(",")).limit(MACHINES_MAX)
 }
 
-pub(super) fn would_take(machine: &Node, pod: &PodSpec, cluster: &Cluster, observed: &Observed) -> bool {
+pub(super) fn would_take(machine: &Node, pod: &PodSpec, cluster: &Cluster, observed: &ObservedCluster) -> bool {
     let may_share = cluster.spec.topology.host_anti_affinity != HostAntiAffinity::Required;
     let is_free = observed.pods.values().all(|pod| pod.machine != machine.metadata.name);
     (may_share || is_free) && scheduler::refusal(machine, pod).is_none()
 }
 
-async fn local_volumes(client: &Client, observed: &Observed) -> Result<BTreeMap<String, bool>, kube::Error> {
+async fn local_volumes(client: &Client, observed: &ObservedCluster) -> Result<BTreeMap<String, bool>, kube::Error> {
     let mut local = BTreeMap::new();
     for (name, pod) in &observed.pods {
         let is_due = pod.machine.is_some() && !pod.is_terminating && !pod.has_volume_scope;
@@ -217,7 +221,7 @@ async fn local_volumes(client: &Client, observed: &Observed) -> Result<BTreeMap<
 async fn disposable_machines(
     client: &Client,
     cluster: &Cluster,
-    observed: &Observed,
+    observed: &ObservedCluster,
     machines: &BTreeMap<String, Node>,
 ) -> Result<BTreeSet<String>, kube::Error> {
     let mut disposable = BTreeSet::new();

@@ -27,7 +27,7 @@ use crate::ledger::READ;
 use crate::names;
 use crate::objects::client_tls::ClientCa;
 use crate::observe::nodes::client_address;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::token::Token;
 
 /// How long a rollout is watched: an hour, plus time for the pods to start.
@@ -64,7 +64,7 @@ pub async fn read(
     context: &Context,
     resource: &TracingCluster,
     cluster: &Cluster,
-    observed: &Observed,
+    observed: &ObservedCluster,
 ) -> Vec<Subscriber> {
     let mut subscribers = subscribers(resource, cluster, observed);
     if subscribers.is_empty() {
@@ -84,7 +84,7 @@ pub async fn read(
 }
 
 /// The resources that name workloads, each with the rollouts from its status.
-fn subscribers(resource: &TracingCluster, cluster: &Cluster, observed: &Observed) -> Vec<Subscriber> {
+fn subscribers(resource: &TracingCluster, cluster: &Cluster, observed: &ObservedCluster) -> Vec<Subscriber> {
     let token = |namespace: &str, secret: String| {
         let ledger = &observed.token_secrets.ledger;
         ledger.usable(&format!("{namespace}/{secret}")).cloned()

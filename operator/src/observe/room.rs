@@ -16,7 +16,7 @@ use kube::{Client, ResourceExt as _};
 use super::machines::Reach;
 use super::placement::{MACHINES_MAX, selecting, zone_of};
 use super::scheduler;
-use super::state::Observed;
+use super::state::ObservedCluster;
 use super::storage_class::provisions;
 use super::zones::{self, Layout};
 use crate::cluster::Cluster;
@@ -58,14 +58,18 @@ struct Candidate<'a> {
     excess: usize,
 }
 
-pub(super) async fn find(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<Option<Room>, kube::Error> {
+pub(super) async fn find(
+    client: &Client,
+    cluster: &Cluster,
+    observed: &ObservedCluster,
+) -> Result<Option<Room>, kube::Error> {
     let Some((pod, cause)) = misplaced(cluster, observed) else {
         return Ok(None);
     };
     Ok(tolerate(&[403, 404], for_pod(client, cluster, observed, pod, cause).await)?.flatten())
 }
 
-fn misplaced<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<(&'a str, Cause)> {
+fn misplaced<'a>(cluster: &Cluster, observed: &'a ObservedCluster) -> Option<(&'a str, Cause)> {
     let has_volume = |pod: &str| {
         let claim = observed.claims.get(&names::claim(pod));
         claim.is_some_and(|claim| claim.has_volume)
@@ -88,7 +92,7 @@ fn misplaced<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<(&'a str, 
 async fn for_pod(
     client: &Client,
     cluster: &Cluster,
-    observed: &Observed,
+    observed: &ObservedCluster,
     name: &str,
     cause: Cause,
 ) -> Result<Option<Room>, kube::Error> {
@@ -174,7 +178,7 @@ async fn has_capacity(client: &Client, machine: &Node, pod: &PodSpec) -> Result<
 }
 
 /// Whether a machine is ready and runs no node of the cluster.
-fn is_free(machine: &Node, observed: &Observed) -> bool {
+fn is_free(machine: &Node, observed: &ObservedCluster) -> bool {
     let mut conditions = machine
         .status
         .iter()

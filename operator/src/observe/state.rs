@@ -1,6 +1,6 @@
 //! The observed state as plain data: the cluster's objects, its nodes' status, and the state saved in the status.
 //!
-//! Owns [`Observed`] and [`SavedState`]. Always holds: absence here means "not seen", never "not there"; only explicit
+//! Owns [`ObservedCluster`] and [`SavedState`]. Always holds: absence here means "not seen", never "not there"; only explicit
 //! evidence (a ring with a quorum, a claim that is lost) supports a conclusion. Not here: reading (`observe`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -163,7 +163,7 @@ impl SavedState {
 
 /// The observed state of one cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Observed {
+pub struct ObservedCluster {
     pub now: Timestamp,
     pub saved: SavedState,
     /// The spec has changed since the status was written.
@@ -292,7 +292,7 @@ pub struct ObservedClaim {
     pub volume: Option<String>,
     pub class: Option<String>,
     /// Why the claim is unbound.
-    pub pending: Option<Pending>,
+    pub pending: Option<MissingVolumeReason>,
     /// The claim's phase is `Lost`: its volume no longer exists.
     pub is_lost: bool,
     /// The volume has grown; its file system grows when the pod restarts.
@@ -317,7 +317,7 @@ pub struct ObservedClaim {
 
 /// Why a claim has no volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Pending {
+pub enum MissingVolumeReason {
     /// The claim names a storage class that does not exist.
     NoClass(String),
     /// The provisioner's message.
@@ -335,7 +335,7 @@ impl ObservedClaim {
     }
 }
 
-impl Observed {
+impl ObservedCluster {
     /// Capacity of the smallest volume in use, if any.
     pub fn smallest_volume(&self) -> Option<u64> {
         let used = self.claims.values().filter(|claim| claim.retired.is_none());
@@ -446,7 +446,7 @@ fn age(now: Timestamp, since: Option<&Time>) -> Duration {
 
 /// Whether client TLS must be deferred, because nodes could not restart without a certificate. The pods of a new cluster wait for
 /// theirs instead.
-pub fn must_defer_client_tls(observed: &Observed) -> bool {
+pub fn must_defer_client_tls(observed: &ObservedCluster) -> bool {
     let state = &observed.client_tls;
     !(state.is_in_settings || observed.pods.is_empty() || state.has_certificate)
 }

@@ -11,7 +11,7 @@ use kube::{Client, ResourceExt as _};
 
 use super::placement::{admitted, selecting, would_take, zone_of};
 use super::scheduler;
-use super::state::Observed;
+use super::state::ObservedCluster;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::pod_spec;
@@ -30,7 +30,11 @@ pub(super) enum NewClass {
 }
 
 impl NewClass {
-    pub(super) async fn read(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<Self, kube::Error> {
+    pub(super) async fn read(
+        client: &Client,
+        cluster: &Cluster,
+        observed: &ObservedCluster,
+    ) -> Result<Self, kube::Error> {
         let wanted = &cluster.spec.persistence.storage_class_name;
         let mut used = observed.claims.values().filter(|claim| claim.retired.is_none());
         let Some(name) = wanted.as_ref().filter(|_| used.any(|claim| claim.class != *wanted)) else {
@@ -48,7 +52,7 @@ impl NewClass {
         &self,
         client: &Client,
         cluster: &Cluster,
-        observed: &Observed,
+        observed: &ObservedCluster,
         machines: &BTreeMap<String, Node>,
         zones: usize,
     ) -> Result<BTreeMap<String, String>, kube::Error> {

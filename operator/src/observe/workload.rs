@@ -18,7 +18,7 @@ use crate::cluster::sizes;
 use crate::names;
 use crate::objects::{ClaimTemplate, client_tls, missing_entries};
 use crate::observe::machines;
-use crate::observe::state::{ObservedClaim, ObservedPod, ObservedSet, Pending};
+use crate::observe::state::{MissingVolumeReason, ObservedClaim, ObservedPod, ObservedSet};
 use crate::ownership::Owner;
 use crate::quantity::units;
 
@@ -117,14 +117,14 @@ async fn pending(
     namespace: &str,
     claims: &[PersistentVolumeClaim],
     now: Timestamp,
-) -> BTreeMap<String, Pending> {
+) -> BTreeMap<String, MissingVolumeReason> {
     let mut unexplained: Vec<_> = claims.iter().filter(|claim| !has_volume(claim)).collect();
     let mut causes = BTreeMap::new();
     let classes: BTreeSet<&str> = unexplained.iter().copied().filter_map(class_name).collect();
     for class in classes {
         if let Ok(None) = Api::<StorageClass>::all(client.clone()).get_opt(class).await {
             let of_class = unexplained.extract_if(.., |claim| class_name(claim) == Some(class));
-            causes.extend(of_class.map(|claim| (claim.name_any(), Pending::NoClass(class.to_owned()))));
+            causes.extend(of_class.map(|claim| (claim.name_any(), MissingVolumeReason::NoClass(class.to_owned()))));
         }
     }
     for reason in ["ProvisioningFailed", "FailedBinding"] {
@@ -136,7 +136,7 @@ async fn pending(
             let Some((name, message)) = messages.remove_entry(&claim.name_any()) else {
                 return true;
             };
-            causes.insert(name, Pending::Provisioner(message));
+            causes.insert(name, MissingVolumeReason::Provisioner(message));
             false
         });
     }

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use super::state::Observed;
+use super::state::ObservedCluster;
 use crate::admin::Role;
 use crate::cluster::Cluster;
 
 /// The zone of each pod: that of its machine, or while it has none, the one that the ring has recorded.
-pub fn of_pods(observed: &Observed) -> BTreeMap<&str, &str> {
+pub fn of_pods(observed: &ObservedCluster) -> BTreeMap<&str, &str> {
     let members = observed
         .members()
         .filter(|member| observed.pods.contains_key(&member.pod));
@@ -30,12 +30,12 @@ pub struct Layout<'a> {
 }
 
 impl<'a> Layout<'a> {
-    pub fn of(cluster: &Cluster, observed: &'a Observed) -> Option<Self> {
+    pub fn of(cluster: &Cluster, observed: &'a ObservedCluster) -> Option<Self> {
         Self::new(cluster, observed, &of_pods(observed))
     }
 
     /// `None` if the cluster outlives no loss at all, or too few pods have a zone to tell.
-    pub fn new(cluster: &Cluster, observed: &Observed, zones: &BTreeMap<&'a str, &'a str>) -> Option<Self> {
+    pub fn new(cluster: &Cluster, observed: &ObservedCluster, zones: &BTreeMap<&'a str, &'a str>) -> Option<Self> {
         let copies = cluster.replication_factor as usize;
         if copies < 3 || cluster.voters < 3 || zones.len() < copies {
             return None;

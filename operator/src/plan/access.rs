@@ -15,7 +15,7 @@ use crate::admin::AccessView;
 use crate::cluster::Cluster;
 use crate::ledger::{ExistingSecret, Grant, Ledger, METRICS, OPERATOR, TokenProblem, WRITE, grants};
 use crate::objects::token::{self, SecretData};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::jwt;
 use crate::token::Token;
 
@@ -78,7 +78,7 @@ impl std::fmt::Debug for TokenWrites {
 }
 
 /// Plans access control from the nodes' status and the Secrets.
-pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> Token) -> AccessPlan {
+pub fn plan(cluster: &Cluster, observed: &ObservedCluster, fresh: &mut dyn FnMut() -> Token) -> AccessPlan {
     let read = &observed.token_secrets;
     let mode = mode_of_nodes(cluster, observed);
     if mode == AccessMode::Open {
@@ -185,7 +185,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
 /// a name is left alone, and added to `problems`.
 fn sdk_secrets<'a>(
     cluster: &Cluster,
-    observed: &Observed,
+    observed: &ObservedCluster,
     grants: &[Grant],
     problems: &mut BTreeMap<String, TokenProblem>,
     token_of: impl Fn(&str) -> Option<&'a Token>,
@@ -215,7 +215,7 @@ fn sdk_secrets<'a>(
 }
 
 /// The mode for the nodes' settings. An open cluster passes through `Observe`; one that is new, or protected already, does not.
-fn mode_of_nodes(cluster: &Cluster, observed: &Observed) -> AccessMode {
+fn mode_of_nodes(cluster: &Cluster, observed: &ObservedCluster) -> AccessMode {
     let wanted = cluster.spec.auth.access_mode();
     let current = observed.lookups.former_access.as_ref().map(|access| access.mode);
     let is_stopped = cluster.spec.hibernated && observed.pods.is_empty();
@@ -242,7 +242,7 @@ impl AccessState {
 }
 
 /// The number of nodes that enforce `policy`, and the desired number of nodes.
-fn in_force(policy: &AccessSettings, observed: &Observed) -> (usize, usize) {
+fn in_force(policy: &AccessSettings, observed: &ObservedCluster) -> (usize, usize) {
     let wanted = AccessView::Policy(policy.hash());
     let have = observed.nodes.values().filter(|node| node.access == wanted).count();
     (have, observed.saved.pods() as usize)

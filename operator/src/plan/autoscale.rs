@@ -22,21 +22,21 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use self::load::Load;
-use super::{ClusterView, Slot};
+use super::{ClusterView, DesiredPod};
 
 /// A new pod may be unschedulable for this long while its volume is made.
 const START_GRACE: SignedDuration = SignedDuration::from_secs(30);
 
 /// The autoscaler's decision.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Scaling {
+pub struct ScalingDecision {
     pub status: AutoscalingStatus,
     /// The reason of the condition `ScalingLimited`, if the nodes cannot follow the load. The message is in `status`.
     pub limit: Option<&'static str>,
 }
 
 /// The current recommendation; `None` unless the operator does the autoscaling and knows the cluster's pods.
-pub(super) fn decide(view: &ClusterView<'_>) -> Option<Scaling> {
+pub(super) fn decide(view: &ClusterView<'_>) -> Option<ScalingDecision> {
     if view.cluster.spec.autoscaling.mode != AutoscalingMode::Operator || view.slots().is_empty() {
         return None;
     }
@@ -44,7 +44,7 @@ pub(super) fn decide(view: &ClusterView<'_>) -> Option<Scaling> {
     let limit = autoscaler.run();
     let mut status = autoscaler.status;
     status.desired_replicas = i32::try_from(autoscaler.desired).unwrap_or(i32::MAX);
-    Some(Scaling { status, limit })
+    Some(ScalingDecision { status, limit })
 }
 
 /// The state of one decision.
@@ -56,7 +56,7 @@ struct Autoscaler<'a> {
     max: u64,
     pods: u64,
     /// The pods whose node has not joined, unless their zone is down.
-    waiting: Vec<&'a Slot>,
+    waiting: Vec<&'a DesiredPod>,
     /// The number of the other pods.
     serving: u64,
     /// The number of those whose node neither the leader nor the operator reaches.
@@ -75,9 +75,9 @@ impl<'a> Autoscaler<'a> {
         let status = view.observed.saved.autoscaling.clone().unwrap_or_default();
         let pods = view.slots().len() as u64;
         let known = u64::try_from(status.desired_replicas).ok().filter(|known| *known > 0);
-        let is_waiting = |slot: &&Slot| view.is_waiting(&slot.pod) && !view.is_group_down(&slot.group);
-        let (waiting, others): (Vec<&Slot>, Vec<&Slot>) = view.slots().iter().partition(is_waiting);
-        let is_down = |slot: &&Slot| {
+        let is_waiting = |slot: &&DesiredPod| view.is_waiting(&slot.pod) && !view.is_group_down(&slot.group);
+        let (waiting, others): (Vec<&DesiredPod>, Vec<&DesiredPod>) = view.slots().iter().partition(is_waiting);
+        let is_down = |slot: &&DesiredPod| {
             view.node(&slot.pod).is_none() && view.member_in(&slot.pod).is_none_or(|member| !member.reachable)
         };
         Self {
@@ -208,7 +208,7 @@ impl<'a> Autoscaler<'a> {
             return None;
         }
         let (_, highest) = self.range(&up.stabilization)?;
-        let is_last = |slot: &&&Slot| {
+        let is_last = |slot: &&&DesiredPod| {
             let mut others = self.view.slots().iter().filter(|other| other.group == slot.group);
             others.all(|other| other.ordinal <= slot.ordinal || self.waiting.contains(&other))
         };
@@ -250,7 +250,7 @@ impl<'a> Autoscaler<'a> {
 
     /// The first pod that has not joined and has a known cause, with that cause.
     fn start_failure(&self) -> Option<String> {
-        let cause = |slot: &&Slot| Some(format!("{}: {}", slot.pod, self.view.not_running_reason(slot)?));
+        let cause = |slot: &&DesiredPod| Some(format!("{}: {}", slot.pod, self.view.not_running_reason(slot)?));
         self.waiting.iter().find_map(cause)
     }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::cluster::status::OperationKind;
 
-use super::{ClusterView, Due, Next, claims, rebuild, replace};
+use super::{ClusterView, NextStep, OperationReadiness, claims, rebuild, replace};
 use crate::admin::NodeStatus;
 use crate::cluster::Group;
 use crate::names;
@@ -50,12 +50,12 @@ pub(super) fn existing_pods(view: &ClusterView<'_>, group: &Group) -> u32 {
 
 /// Bootstrap is due again if the cluster id is not saved (the status was lost), or if a standalone node has become
 /// clustered and reports its ring's id.
-pub(super) fn due(view: &ClusterView<'_>) -> Due {
+pub(super) fn due(view: &ClusterView<'_>) -> OperationReadiness {
     let became_clustered = view.was_standalone() && our_nodes(view).next().is_some();
     if view.observed.saved.cluster_id.is_some() && !became_clustered {
-        return Due::No;
+        return OperationReadiness::No;
     }
-    Due::begin(OperationKind::Bootstrap, "the nodes form their ring")
+    OperationReadiness::begin(OperationKind::Bootstrap, "the nodes form their ring")
 }
 
 fn our_nodes<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (&'a str, &'a NodeStatus)> {
@@ -63,7 +63,7 @@ fn our_nodes<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (&'a str, &'
     slots.filter_map(|slot| Some((slot.pod.as_str(), view.node(&slot.pod)?)))
 }
 
-pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> NextStep {
     // A standalone node goes by the resource's uid, which later shows that it has yet to become clustered.
     let uid = view.cluster.is_single.then_some(&view.cluster.uid);
     let ids: BTreeSet<&String> = our_nodes(view)
@@ -71,21 +71,21 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         .collect();
     match ids.first() {
         Some(id) if ids.len() == 1 => adopt(view, saved, id),
-        Some(_) => Next::stall(
+        Some(_) => NextStep::stall(
             "ClusterIDMismatch",
             format!(
                 "volumes of different clusters are mixed: {ids:?}; delete the claims of all pods but one cluster's"
             ),
         ),
         None => (volumes_lost_before_ring(view, saved).or_else(|| rebuild::step(view)))
-            .or_else(|| claims::stall(view).map(Next::Stall))
+            .or_else(|| claims::stall(view).map(NextStep::Stall))
             .unwrap_or_else(|| {
                 let founder = super::founder(view.cluster);
                 let before = match &view.cluster.spec.storage.restore_from {
                     Some(source) => format!("copies the blocks of {source}, "),
                     None => String::new(),
                 };
-                Next::Wait(
+                NextStep::Wait(
                     "WaitingForNodes",
                     format!("{founder} {before}bootstraps the ring, and the other nodes join it"),
                 )
@@ -94,28 +94,28 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
 }
 
 /// Saves the cluster id that the nodes report, unless it contradicts the saved one.
-fn adopt(view: &ClusterView<'_>, saved: &SavedState, id: &String) -> Next {
+fn adopt(view: &ClusterView<'_>, saved: &SavedState, id: &String) -> NextStep {
     match &saved.cluster_id {
-        Some(known) if known != id && !view.was_standalone() => Next::stall(
+        Some(known) if known != id && !view.was_standalone() => NextStep::stall(
             "ClusterIDMismatch",
             format!("the volumes belong to cluster {id}, the status to {known}; delete the claims, or the resource"),
         ),
         known if known.as_ref() != Some(id) || !saved.bootstrapped => {
             if !view.cluster.is_single && view.ring().is_none() {
-                return Next::wait_for_leader();
+                return NextStep::wait_for_leader();
             }
             let mut saved = saved.clone();
             saved.cluster_id = Some(id.clone());
             saved.bootstrapped = true;
-            Next::Save("Adopt", Box::new(saved))
+            NextStep::Save("Adopt", Box::new(saved))
         }
         // Do not wait for the remaining nodes to join: holding the lock would block their replacement.
-        _ => Next::done(saved),
+        _ => NextStep::done(saved),
     }
 }
 
 /// Replaces a volume that was lost before the ring was formed. No span can have been acknowledged by then.
-fn volumes_lost_before_ring(view: &ClusterView<'_>, saved: &SavedState) -> Option<Next> {
+fn volumes_lost_before_ring(view: &ClusterView<'_>, saved: &SavedState) -> Option<NextStep> {
     let mut slots = view.slots().iter().map(|slot| slot.pod.as_str());
     let pod = slots.find(|pod| view.is_volume_lost(pod) && replace::is_lost_too_long(view, pod))?;
     (!saved.bootstrapped && !view.cluster.is_single).then(|| replace::delete_claim_and_pod(view, pod))

@@ -11,7 +11,7 @@ use crate::admin::trust_hash;
 use crate::cluster::Cluster;
 use crate::objects::missing_entries;
 use crate::observe::certificates::{CertificateSecrets, NOT_AFTER, SIGNED_BY, bundle, text, time};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::x509::is_leaf_due;
 
 /// One step of a CA rotation.
@@ -76,7 +76,7 @@ pub fn renewal(cluster: &Cluster, secrets: &CertificateSecrets, now: Timestamp) 
 ///
 /// During a rotation, the scanners' certificate gets each new trust bundle, and a new CA issues it once that CA has issued the
 /// nodes' certificate. The operator writes it before the rotation's next step, so the rotation never waits for a scanner.
-pub fn scanner_renewal(cluster: &Cluster, observed: &Observed) -> LeafAction {
+pub fn scanner_renewal(cluster: &Cluster, observed: &ObservedCluster) -> LeafAction {
     let ca = observed.certificate_secrets.ca.as_ref();
     let Some(ca) = ca.filter(|_| observed.scanners.certificate_conflict.is_none()) else {
         return LeafAction::Keep;

@@ -4,9 +4,9 @@
 //! needed. A claim cannot be changed and outlives its StatefulSet; so a claim that is older than its StatefulSet reflects
 //! an earlier spec.
 
-use super::{ClusterView, Due, PlannedAction, Stall};
+use super::{ClusterView, OperationReadiness, PlannedAction, Stall};
 use crate::names;
-use crate::observe::state::Pending;
+use crate::observe::state::MissingVolumeReason;
 
 /// The next object to recreate: first the StatefulSet, if its template has another class or metadata, or another size
 /// for a claim that is still to come; then a pending claim.
@@ -49,11 +49,11 @@ pub(super) fn pending_reason(view: &ClusterView<'_>, pod: &str) -> Option<String
     let claim = view.claim(pod).filter(|claim| !claim.has_volume)?;
     let name = names::claim(pod);
     Some(match claim.pending.as_ref()? {
-        Pending::NoClass(class) => format!(
+        MissingVolumeReason::NoClass(class) => format!(
             "volume claim {name} gets no volume: there is no StorageClass {class}. Create it, or set another \
              spec.persistence.storageClassName (`kubectl get storageclass` lists them)"
         ),
-        Pending::Provisioner(message) => format!("volume claim {name} gets no volume: {message}"),
+        MissingVolumeReason::Provisioner(message) => format!("volume claim {name} gets no volume: {message}"),
     })
 }
 
@@ -62,7 +62,7 @@ pub(super) fn stall(view: &ClusterView<'_>) -> Option<Stall> {
     let mut slots = view.slots().iter();
     let slot = slots.find(|slot| {
         let claim = view.claim(&slot.pod).filter(|claim| !claim.has_volume);
-        claim.is_some_and(|claim| matches!(claim.pending, Some(Pending::NoClass(_))))
+        claim.is_some_and(|claim| matches!(claim.pending, Some(MissingVolumeReason::NoClass(_))))
     })?;
     Some(Stall {
         reason: "StorageClassNotFound",
@@ -70,6 +70,6 @@ pub(super) fn stall(view: &ClusterView<'_>) -> Option<Stall> {
     })
 }
 
-pub(super) fn due(view: &ClusterView<'_>) -> Due {
-    stall(view).map_or(Due::No, Due::Blocked)
+pub(super) fn due(view: &ClusterView<'_>) -> OperationReadiness {
+    stall(view).map_or(OperationReadiness::No, OperationReadiness::Blocked)
 }

@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use crate::cluster::Cluster;
 use crate::objects::client_tls::host_names;
 use crate::observe::client_tls::{ClientCertificate, ClientCertificates};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::x509::{is_ca_due, is_leaf_due};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl ClientCertificates {
 }
 
 /// The cluster's next renewal step, if the operator issues the certificates.
-pub fn renewal(cluster: &Cluster, observed: &Observed) -> Option<ClientCertificateStep> {
+pub fn renewal(cluster: &Cluster, observed: &ObservedCluster) -> Option<ClientCertificateStep> {
     if cluster.spec.client_tls.mode != ClientTlsMode::SelfSigned {
         return None;
     }

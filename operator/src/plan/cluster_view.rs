@@ -15,8 +15,8 @@ use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::tls_secret;
 use crate::observe::placement::Obstacle;
-use crate::observe::state::{Observed, ObservedClaim, ObservedPod, SavedState};
-use crate::plan::autoscale::{self, Scaling};
+use crate::observe::state::{ObservedClaim, ObservedCluster, ObservedPod, SavedState};
+use crate::plan::autoscale::{self, ScalingDecision};
 use crate::plan::scanners::{self, ScannerPlan};
 
 /// Hash of the pod template by group.
@@ -24,7 +24,7 @@ pub type Hashes = BTreeMap<String, String>;
 
 /// One desired pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Slot {
+pub struct DesiredPod {
     pub pod: String,
     pub group: String,
     pub zone: Option<String>,
@@ -35,24 +35,24 @@ pub struct Slot {
 #[derive(Debug)]
 pub struct ClusterView<'a> {
     pub cluster: &'a Cluster,
-    pub observed: &'a Observed,
+    pub observed: &'a ObservedCluster,
     /// Desired node count over all groups, from the spec or the autoscaler.
     pub replicas: u32,
     /// `None` unless the operator does the autoscaling.
-    pub scaling: Option<Scaling>,
+    pub scaling: Option<ScalingDecision>,
     /// `None` without `spec.scanners`.
     pub scanners: Option<ScannerPlan>,
     hashes: &'a Hashes,
-    slots: Vec<Slot>,
+    slots: Vec<DesiredPod>,
     ring: Option<&'a RingView>,
 }
 
 impl<'a> ClusterView<'a> {
-    pub fn new(cluster: &'a Cluster, observed: &'a Observed, hashes: &'a Hashes) -> Self {
+    pub fn new(cluster: &'a Cluster, observed: &'a ObservedCluster, hashes: &'a Hashes) -> Self {
         let mut slots = Vec::new();
         for group in &cluster.groups {
             for ordinal in 0..observed.saved.groups.get(&group.name).copied().unwrap_or_default() {
-                slots.push(Slot {
+                slots.push(DesiredPod {
                     pod: names::pod(&cluster.name, &group.name, ordinal),
                     group: group.name.clone(),
                     zone: group.zone.clone(),
@@ -79,11 +79,11 @@ impl<'a> ClusterView<'a> {
     }
 
     /// The desired pods, ordered by group and ordinal.
-    pub fn slots(&self) -> &[Slot] {
+    pub fn slots(&self) -> &[DesiredPod] {
         &self.slots
     }
 
-    pub fn slot(&self, pod: &str) -> Option<&Slot> {
+    pub fn slot(&self, pod: &str) -> Option<&DesiredPod> {
         self.slots.iter().find(|slot| slot.pod == pod)
     }
 
@@ -105,7 +105,7 @@ impl<'a> ClusterView<'a> {
         }
         let nodes = &self.observed.nodes;
         if nodes.is_empty() {
-            let is_ready = |slot: &Slot| self.is_pod_ready(&slot.pod);
+            let is_ready = |slot: &DesiredPod| self.is_pod_ready(&slot.pod);
             let secret = tls_secret(self.cluster.locator());
             let is_external = self.cluster.has_certificates() && self.cluster.spec.tls.mode != TlsMode::SelfSigned;
             let message = if is_external && self.observed.certificate_secrets.trust().is_none() {
@@ -157,13 +157,13 @@ impl<'a> ClusterView<'a> {
     }
 
     /// The zone of a slot's group, or else that of its pod's machine.
-    pub fn zone_of(&self, slot: &Slot) -> Option<String> {
+    pub fn zone_of(&self, slot: &DesiredPod) -> Option<String> {
         let of_machine = || self.observed.external_state.placement.zones.get(&slot.pod).cloned();
         slot.zone.clone().or_else(of_machine)
     }
 
     /// Why a pod is missing or not running, as Kubernetes or the node reports it.
-    pub fn not_running_reason(&self, slot: &Slot) -> Option<String> {
+    pub fn not_running_reason(&self, slot: &DesiredPod) -> Option<String> {
         let Some(pod) = self.pod(&slot.pod) else {
             // An unbound claim does not prevent pod creation, so a refusal of the pod takes precedence.
             return self
@@ -195,7 +195,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Why the API server rejected a pod or its claim.
-    fn refusal(&self, slot: &Slot) -> Option<String> {
+    fn refusal(&self, slot: &DesiredPod) -> Option<String> {
         let set = self.observed.sets.get(&names::set(&self.cluster.name, &slot.group))?;
         let cause = set.refusal.as_ref()?;
         // Kubernetes drops an object's events beyond a rate, so the latest may be about a pod that has been created since.
@@ -287,13 +287,13 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Whether a pod has the desired template; `None` if the pod is missing.
-    pub fn is_current(&self, slot: &Slot) -> Option<bool> {
+    pub fn is_current(&self, slot: &DesiredPod) -> Option<bool> {
         let wanted = self.hashes.get(&slot.group)?;
         Some(self.pod(&slot.pod)?.hash.as_ref() == Some(wanted))
     }
 
     /// Whether the pod's group is no longer in the spec.
-    pub(super) fn is_removed(&self, slot: &Slot) -> bool {
+    pub(super) fn is_removed(&self, slot: &DesiredPod) -> bool {
         let mut groups = self.cluster.groups.iter();
         groups.any(|group| group.name == slot.group && group.is_removed)
     }
@@ -308,7 +308,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Whether the node cannot use the bucket, and has other settings than it would get by a restart.
-    pub(super) fn needs_restart_for_storage(&self, slot: &Slot) -> bool {
+    pub(super) fn needs_restart_for_storage(&self, slot: &DesiredPod) -> bool {
         self.is_current(slot) == Some(false) && self.storage_problem(&slot.pod).is_some()
     }
 
@@ -394,7 +394,7 @@ impl<'a> ClusterView<'a> {
 }
 
 /// The view of this cluster's leader with a quorum. If two nodes claim to be the leader, the later term wins.
-pub(super) fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
+pub(super) fn ring<'a>(cluster: &Cluster, observed: &'a ObservedCluster) -> Option<&'a RingView> {
     // Until an id is saved, any cluster id is accepted.
     let is_unknown = observed.saved.cluster_id.is_none() || was_standalone(cluster, observed);
     let ours = observed.nodes.iter().filter(|(pod, node)| match cluster.is_single {
@@ -409,6 +409,6 @@ pub(super) fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a 
     .max_by_key(|view| (view.term, view.commit_index))
 }
 
-pub(super) fn was_standalone(cluster: &Cluster, observed: &Observed) -> bool {
+pub(super) fn was_standalone(cluster: &Cluster, observed: &ObservedCluster) -> bool {
     observed.saved.cluster_id.as_ref() == Some(&cluster.uid)
 }

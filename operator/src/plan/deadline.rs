@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crds::cluster::status::OperationKind;
 
-use super::{ClusterView, Decision, Slot, Stall, founder, replace, upgrade};
+use super::{ClusterView, Decision, DesiredPod, Stall, founder, replace, upgrade};
 use crate::admin::MemberState;
 use crate::cluster::Cluster;
 use crate::names;
@@ -71,7 +71,7 @@ fn has_own_time(view: &ClusterView<'_>, saved: &SavedState) -> bool {
         view.pod(pod)
             .is_some_and(|pod| pod.ip.is_some() && pod.failure_message.is_none())
     };
-    let is_awaited = |slot: &Slot| replace::time_left(view, &slot.pod).is_some_and(|left| !left.is_zero());
+    let is_awaited = |slot: &DesiredPod| replace::time_left(view, &slot.pod).is_some_and(|left| !left.is_zero());
     match saved.operation.kind {
         // The startup probe limits a restore.
         OperationKind::Bootstrap => {
@@ -94,7 +94,7 @@ fn has_own_time(view: &ClusterView<'_>, saved: &SavedState) -> bool {
 /// The cause that the step's own message lacks, and what to do about it.
 fn remedy(view: &ClusterView<'_>, saved: &SavedState) -> String {
     let (name, namespace) = (&view.cluster.name, &view.cluster.namespace);
-    let is_down = |slot: &&Slot| {
+    let is_down = |slot: &&DesiredPod| {
         view.pod(&slot.pod)
             .is_none_or(|pod| !pod.is_ready || pod.is_terminating)
     };

@@ -1,6 +1,6 @@
 //! Names the pods that the operations of [`super::decide`] will restart, replace and remove, by those operations' own rules.
 
-use super::{ClusterView, Slot, moves, scale, storage_class, upgrade};
+use super::{ClusterView, DesiredPod, moves, scale, storage_class, upgrade};
 
 /// The disruptions that lead a healthy cluster to its spec.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct Forecast {
 }
 
 pub fn of(view: &ClusterView<'_>) -> Forecast {
-    let names = |slots: Vec<&Slot>| Vec::from_iter(slots.into_iter().map(|slot| slot.pod.clone()));
+    let names = |slots: Vec<&DesiredPod>| Vec::from_iter(slots.into_iter().map(|slot| slot.pod.clone()));
     let removed = scale::leaving(view);
     let mut replaced = storage_class::outdated(view);
     replaced.retain(|slot| !removed.contains(slot) && moves::can_move(view.cluster));

@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::admin::{NodeStatus, Volume};
 use crate::cluster::Cluster;
 use crate::names;
-use crate::observe::state::{Observed, ObservedClaim};
+use crate::observe::state::{ObservedClaim, ObservedCluster};
 
 /// A volume grows from this usage on.
 const FULL_PERCENT: u128 = 75;
@@ -55,7 +55,7 @@ pub struct ClaimGrowth<'a> {
 }
 
 /// The state of each pod's volume; empty without `maxSize`.
-pub fn of<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<ClaimGrowth<'a>> {
+pub fn of<'a>(cluster: &Cluster, observed: &'a ObservedCluster) -> Vec<ClaimGrowth<'a>> {
     let max_size = cluster.spec.persistence.max_size.as_ref();
     let Some(bytes_max) = max_size.and_then(|size| size.bytes().ok()) else {
         return Vec::new();
@@ -91,7 +91,7 @@ fn is_live(claim: &ObservedClaim) -> bool {
 }
 
 /// The claims that are to request more now, each with its new size.
-pub fn due<'a>(cluster: &Cluster, observed: &'a Observed) -> BTreeMap<String, (&'a ObservedClaim, u64)> {
+pub fn due<'a>(cluster: &Cluster, observed: &'a ObservedCluster) -> BTreeMap<String, (&'a ObservedClaim, u64)> {
     let mut due = BTreeMap::new();
     for ClaimGrowth { name, claim, growth } in of(cluster, observed) {
         if let Growth::Due(bytes) = growth {

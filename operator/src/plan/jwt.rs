@@ -17,7 +17,7 @@ use settings::{AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof
 
 use crate::cluster::Cluster;
 use crate::cluster::privacy::{has_slip, restricted, role};
-use crate::cluster::tenants::{Candidate, Verdict, namespaced_name, oldest_first};
+use crate::cluster::tenants::{Candidate, TenantValidation, namespaced_name, oldest_first};
 use crate::ledger::settings_name;
 use crate::names;
 use crate::names::KUBERNETES;
@@ -230,7 +230,7 @@ fn kubernetes(
 
 /// The identities in a tenant's `spec.access`, each with a name for its grant: ServiceAccounts of the tenant's
 /// namespace get the write role, `readers` the read role, and `grants` their own rights.
-fn tenant_identities(verdict: &Verdict, tenant: &TracingTenant) -> Vec<(String, JwtProof, Grant)> {
+fn tenant_identities(verdict: &TenantValidation, tenant: &TracingTenant) -> Vec<(String, JwtProof, Grant)> {
     let (access, slips) = (&tenant.spec.access, slips(tenant));
     let with_roles = |roles| Grant {
         roles,

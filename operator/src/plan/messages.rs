@@ -4,11 +4,11 @@ use crds::cluster::status::{Operation, OperationKind};
 
 use super::PlannedAction;
 use crate::admin::{Command, DrainMode, RaftId};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::certificates::CertificateStep;
 
 /// The message for an action in progress.
-pub(super) fn describe_action(action: &PlannedAction, observed: &Observed) -> String {
+pub(super) fn describe_action(action: &PlannedAction, observed: &ObservedCluster) -> String {
     // A command may go to the leader, and be about another node.
     let pod_of = |id: &RaftId| {
         let member = observed.members().find(|member| member.raft_id == *id);

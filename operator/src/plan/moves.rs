@@ -8,7 +8,10 @@ use crds::cluster::status::{MoveStatus, OperationKind};
 use crds::cluster::upgrade::UpgradeStrategy;
 
 use super::gate::{self, Disruption};
-use super::{ClusterView, Due, Next, PlannedAction, Slot, Target, replace, spread, storage_class, upgrade, window};
+use super::{
+    ClusterView, DesiredPod, NextStep, OperationReadiness, PlannedAction, Target, replace, spread, storage_class,
+    upgrade, window,
+};
 use crate::cluster::Cluster;
 use crate::observe::state::SavedState;
 
@@ -64,7 +67,7 @@ pub(super) fn last_move(view: &ClusterView<'_>) -> Option<MoveStatus> {
 fn is_safe(view: &ClusterView<'_>, pod: &str) -> bool {
     // A pod that cannot restart may need this very move.
     let superseded = upgrade::superseded(view);
-    let has_no_restart_due = |slot: &Slot| {
+    let has_no_restart_due = |slot: &DesiredPod| {
         view.is_current(slot) == Some(true) || view.obstacle(&slot.pod).is_some() || superseded.contains(&slot)
     };
     view.unsettled().is_none()
@@ -83,7 +86,7 @@ fn interrupted<'a>(view: &ClusterView<'a>) -> Option<&'a String> {
     view.claim(pod)?.is_terminating.then_some(pod)
 }
 
-pub(super) fn due(view: &ClusterView<'_>) -> Due {
+pub(super) fn due(view: &ClusterView<'_>) -> OperationReadiness {
     let pod = interrupted(view).map(String::as_str).or_else(|| Some(next(view)?.pod));
     let Some(pod) = pod.filter(|pod| is_safe(view, pod)) else {
         return storage_class::wait(view);
@@ -93,12 +96,12 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
         member: None,
         uid: view.pod(pod).map(|pod| pod.uid.clone()),
     };
-    Due::begin_on(OperationKind::Move, target, format!("{pod} moves"))
+    OperationReadiness::begin_on(OperationKind::Move, target, format!("{pod} moves"))
 }
 
-pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> NextStep {
     let (Some(pod), Some(uid)) = (saved.operation.target.clone(), saved.operation.target_uid.clone()) else {
-        return Next::done(saved);
+        return NextStep::done(saved);
     };
     let with_move = |last_move| {
         Box::new(SavedState {
@@ -110,26 +113,26 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     if view.pod(&pod).is_none_or(|seen| seen.uid != uid || seen.is_terminating) {
         // A pod that ended for another reason says nothing about the scheduler.
         let counts = saved.operation.step.as_deref() == Some("Evict") || interrupted(view).is_some();
-        return Next::Done(with_move(saved.last_move.clone().filter(|_| counts)));
+        return NextStep::Done(with_move(saved.last_move.clone().filter(|_| counts)));
     }
     let is_safe = is_safe(view, &pod);
     if interrupted(view) == Some(&pod) {
         return if is_safe {
-            Next::Do("Evict", PlannedAction::Evict { pod, uid })
+            NextStep::Do("Evict", PlannedAction::Evict { pod, uid })
         } else {
-            Next::done(saved)
+            NextStep::done(saved)
         };
     }
     let Some(next) = next(view).filter(|next| next.pod == pod && is_safe) else {
         // Nothing was disrupted, so the attempt does not count.
-        return Next::Done(with_move(None));
+        return NextStep::Done(with_move(None));
     };
     let at = saved.operation.started_at.clone();
     let attempt = Some(MoveStatus { pod: pod.clone(), at });
     if saved.last_move != attempt {
-        Next::Save("Move", with_move(attempt))
+        NextStep::Save("Move", with_move(attempt))
     } else if next.keeps_volume {
-        Next::Do("Evict", PlannedAction::Evict { pod, uid })
+        NextStep::Do("Evict", PlannedAction::Evict { pod, uid })
     } else {
         replace::delete_claim_and_pod(view, &pod)
     }

@@ -10,10 +10,10 @@ use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::ObjectInputs;
 use crate::objects::trust::Trust;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::quantity::written;
 
-pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &AccessPlan) -> ObjectInputs {
+pub(super) fn object_inputs(cluster: &Cluster, observed: &ObservedCluster, access: &AccessPlan) -> ObjectInputs {
     let saved = &observed.saved;
     let mut pods = Vec::new();
     let mut templates = BTreeMap::new();

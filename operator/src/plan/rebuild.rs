@@ -15,12 +15,12 @@ use crds::cluster::status::OperationKind;
 use crds::cluster::storage::{Recovery, StorageType};
 use jiff::Timestamp;
 
-use super::{ClusterView, Due, Next, PlannedAction, Stall, founder};
+use super::{ClusterView, NextStep, OperationReadiness, PlannedAction, Stall, founder};
 use crate::admin::{OWNER_HIBERNATED, OWNER_NOT_FENCEABLE, PREFIX_IN_USE, RESTORE_FAILED};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::Rebuild;
-use crate::observe::state::{Observed, ObservedClaim};
+use crate::observe::state::{ObservedClaim, ObservedCluster};
 
 /// The advice in a node's error when the bucket belongs to a cluster that it cannot find
 /// (`datastore::joining::bootstrap_mode`).
@@ -33,7 +33,7 @@ const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
 const OWNER_SEEN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The approved rebuild, while no node belongs to a cluster.
-pub fn approved(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
+pub fn approved(cluster: &Cluster, observed: &ObservedCluster) -> Option<Rebuild> {
     let declared = is_declared(cluster) && observed.nodes.is_empty() && automatic_blocker(cluster, observed).is_none();
     by_annotation(cluster, observed).or(declared.then_some(Rebuild {
         without_root: false,
@@ -48,7 +48,7 @@ fn is_declared(cluster: &Cluster) -> bool {
 }
 
 /// Why `spec.storage.recovery` does not apply.
-fn automatic_blocker(cluster: &Cluster, observed: &Observed) -> Option<String> {
+fn automatic_blocker(cluster: &Cluster, observed: &ObservedCluster) -> Option<String> {
     let mut claims = observed.claims.iter();
     let used = claims.find(|(name, claim)| may_hold_spans(cluster, observed, name, claim));
     let wait = cluster
@@ -72,7 +72,7 @@ fn automatic_blocker(cluster: &Cluster, observed: &Observed) -> Option<String> {
 
 /// A backup tool may bring a claim back with its annotations and an empty volume. Such a claim counts only until its pod
 /// runs: a node that finds data on it answers the founder.
-fn may_hold_spans(cluster: &Cluster, observed: &Observed, name: &str, claim: &ObservedClaim) -> bool {
+fn may_hold_spans(cluster: &Cluster, observed: &ObservedCluster, name: &str, claim: &ObservedClaim) -> bool {
     let is_recreated = claim.used_as.as_ref().is_some_and(|uid| *uid != claim.uid);
     // The founder rebuilds only on an empty volume.
     let is_founders = name == names::claim(&founder(cluster));
@@ -96,7 +96,7 @@ pub(super) fn owner_seen_at(view: &ClusterView<'_>) -> Option<Timestamp> {
 }
 
 /// The rebuild whose annotation names the uid of the founder's claim.
-fn by_annotation(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
+fn by_annotation(cluster: &Cluster, observed: &ObservedCluster) -> Option<Rebuild> {
     let claim = observed.claims.get(&names::claim(&founder(cluster)))?;
     let written = super::annotation(cluster, names::REBUILD)?;
     let (written, force) = match written.strip_suffix(names::REBUILD_FORCE) {
@@ -150,37 +150,37 @@ fn has_logged(view: &ClusterView<'_>, founder: &str, text: &str) -> bool {
 }
 
 /// A rebuild is due if the status records a ring that the founder cannot find.
-pub(super) fn due(view: &ClusterView<'_>) -> Due {
+pub(super) fn due(view: &ClusterView<'_>) -> OperationReadiness {
     if view.ring().is_some() || !is_lost(view, &founder(view.cluster)) {
-        return Due::No;
+        return OperationReadiness::No;
     }
     match permitted(view) {
-        Some(_) => Due::begin(OperationKind::Bootstrap, "the cluster is rebuilt from its bucket"),
-        None => Due::Blocked(stall(view)),
+        Some(_) => OperationReadiness::begin(OperationKind::Bootstrap, "the cluster is rebuilt from its bucket"),
+        None => OperationReadiness::Blocked(stall(view)),
     }
 }
 
 /// The next step for a founder that cannot find its cluster.
-pub(super) fn step(view: &ClusterView<'_>) -> Option<Next> {
+pub(super) fn step(view: &ClusterView<'_>) -> Option<NextStep> {
     let founder = founder(view.cluster);
     if let Some(stall) = restore_failed(view, &founder) {
-        return Some(Next::Stall(stall));
+        return Some(NextStep::Stall(stall));
     }
     if !is_lost(view, &founder) {
         return None;
     }
     match permitted(view) {
-        None => return Some(Next::Stall(stall(view))),
+        None => return Some(NextStep::Stall(stall(view))),
         Some(Rebuild {
             without_root: false, ..
         }) if has_logged(view, &founder, WITHOUT_ROOT) => {
-            return Some(Next::Stall(catalog_damaged(view)));
+            return Some(NextStep::Stall(catalog_damaged(view)));
         }
         Some(_) => {}
     }
     // Restart the pod: the node reads the approval only at startup, and its crash-loop backoff keeps growing.
     let uid = view.pod(&founder)?.uid.clone();
-    Some(Next::Do("Rebuild", PlannedAction::DeletePod { pod: founder, uid }))
+    Some(NextStep::Do("Rebuild", PlannedAction::DeletePod { pod: founder, uid }))
 }
 
 /// The stall for a founder that cannot read the backup. It keeps trying, and never begins empty instead.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crds::cluster::status::OperationKind;
 
-use super::{ClusterView, Due, Next, PlannedAction, Target, annotation, is_forced};
+use super::{ClusterView, NextStep, OperationReadiness, PlannedAction, Target, annotation, is_forced};
 use crate::admin::{Command, Member, MemberState, RaftId, RingView, Role};
 use crate::names;
 use crate::observe::state::{ObservedClaim, SavedState};
@@ -19,7 +19,7 @@ use crate::observe::state::{ObservedClaim, SavedState};
 /// `force-remove` gives up a volume that is not known to be lost only if its pod has been down for longer than a restart takes.
 const FORCED_AFTER: Duration = Duration::from_secs(60);
 
-pub(super) fn due(view: &ClusterView<'_>) -> Due {
+pub(super) fn due(view: &ClusterView<'_>) -> OperationReadiness {
     let Some(ring) = view.ring().filter(|_| !view.cluster.is_single) else {
         return without_ring(view);
     };
@@ -29,7 +29,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
             member,
             uid: view.claim(pod).map(|claim| claim.uid.clone()),
         };
-        Due::begin_on(OperationKind::Replace, target, format!("{pod} {why}"))
+        OperationReadiness::begin_on(OperationKind::Replace, target, format!("{pod} {why}"))
     };
     let mut blocked = None;
     for member in view.members_without_disk().chain(without_volume(view)) {
@@ -54,7 +54,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     {
         return begin(pod, None, "has lost its volume before it joined");
     }
-    blocked.map_or(Due::No, Due::Blocked)
+    blocked.map_or(OperationReadiness::No, OperationReadiness::Blocked)
 }
 
 /// Why a member cannot be replaced automatically.
@@ -93,16 +93,16 @@ fn volume_lost(view: &ClusterView<'_>, member: &Member, reason: &str) -> super::
 }
 
 /// Without a quorum the data loss cannot be assessed and no step is possible: manual recovery is needed.
-fn without_ring(view: &ClusterView<'_>) -> Due {
+fn without_ring(view: &ClusterView<'_>) -> OperationReadiness {
     if view.cluster.is_single || view.was_standalone() || !view.observed.saved.bootstrapped {
-        return Due::No;
+        return OperationReadiness::No;
     }
     let slots = view.slots().iter().map(|slot| slot.pod.as_str());
     let gone: Vec<&str> = slots
         .filter(|pod| view.is_volume_lost(pod) && view.node(pod).is_none())
         .collect();
     if gone.is_empty() {
-        return Due::No;
+        return OperationReadiness::No;
     }
     let message = format!(
         "the ring has no majority, and the volumes of {gone:?} are lost: bring back enough of them. If they are gone for good, the cluster can be rebuilt from its bucket, without the unflushed spans on the other volumes (keep a copy of one for \
@@ -112,7 +112,7 @@ fn without_ring(view: &ClusterView<'_>) -> Due {
         names::COMPONENT,
         names::STORAGE
     );
-    Due::stall("QuorumLost", message)
+    OperationReadiness::stall("QuorumLost", message)
 }
 
 /// The time until a lost volume is given up; `None` if it is not lost, or is never given up without `force-remove`.
@@ -148,7 +148,7 @@ pub(super) fn forced_single(view: &ClusterView<'_>) -> Option<PlannedAction> {
     let is_gone = view.is_volume_lost(pod) || view.pod(pod)?.is_terminating;
     let is_due = is_gone && is_forced(view.cluster, pod) && is_lost_too_long(view, pod);
     match delete_claim_and_pod(view, pod) {
-        Next::Do(_, action) if is_due => Some(action),
+        NextStep::Do(_, action) if is_due => Some(action),
         _ => None,
     }
 }
@@ -167,10 +167,10 @@ fn without_volume<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = &'a Mem
         .filter(|member| !member.reachable && view.slot(&member.pod).is_some() && is_lost_too_long(view, &member.pod))
 }
 
-pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> NextStep {
     let operation = &saved.operation;
     let Some(pod) = operation.target.as_deref() else {
-        return Next::done(saved);
+        return NextStep::done(saved);
     };
     let Some(id) = saved.target_member() else {
         // The pod holds no member, so it only needs a new volume; its node then joins on its own.
@@ -178,28 +178,28 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         let is_old = claim.is_some() && claim == operation.target_uid.as_deref();
         let is_left_behind = super::bootstrap::stale_claim(view) == Some(pod);
         if view.ring().is_none() {
-            return Next::wait_for_leader();
+            return NextStep::wait_for_leader();
         }
         if is_old && is_left_behind {
             return delete_claim_and_pod(view, pod);
         }
         if view.node(pod).is_some() || !is_old || view.has_member_in(pod) {
-            return Next::done(saved);
+            return NextStep::done(saved);
         }
         return delete_lost_claim(view, saved, pod);
     };
     let (Some(ring), Some(leader)) = (view.ring(), view.leader()) else {
-        return Next::wait_for_leader();
+        return NextStep::wait_for_leader();
     };
     let Some(old) = view.member(id) else {
         let mut saved = saved.clone();
         saved.retire(id);
-        return Next::Done(Box::new(saved));
+        return NextStep::Done(Box::new(saved));
     };
     let node = view.node(pod);
     if node.is_some_and(|node| node.incarnation == old.incarnation) {
         // The original volume is back, so no replacement is needed.
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     let new = view
         .members()
@@ -210,7 +210,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         // The lost node's shards are re-replicated elsewhere; the lock is held meanwhile.
         return match node {
             None if view.is_volume_lost(pod) => delete_lost_claim(view, saved, pod),
-            _ => Next::Wait(
+            _ => NextStep::Wait(
                 "Remove",
                 format!("{} shards of {pod} are being re-replicated", old.shards),
             ),
@@ -221,10 +221,10 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
             // A forced removal skips the safety checks.
             let is_forced = is_forced(view.cluster, pod);
             if let Some(reason) = replacement_blocker(view, ring, old).filter(|_| !is_forced) {
-                return Next::Stall(volume_lost(view, old, &reason));
+                return NextStep::Stall(volume_lost(view, old, &reason));
             }
             if new.state == MemberState::Joining || !new.is_caught_up() {
-                return Next::Wait("CatchingUp", format!("{pod} catches up, {} entries behind", new.lag));
+                return NextStep::Wait("CatchingUp", format!("{pod} catches up, {} entries behind", new.lag));
             }
             // The old id no longer votes. Other lost voters may still await replacement, so only a majority of the
             // remaining voters must be caught up.
@@ -234,14 +234,14 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
                 .filter(|voter| voter.raft_id != id && voter.is_caught_up())
                 .count();
             if old.role == Role::Voter && caught_up * 2 <= others {
-                return Next::Wait(
+                return NextStep::Wait(
                     "CatchingUp",
                     format!("{caught_up} of {others} other voters are caught up"),
                 );
             }
-            Next::send(leader, "Remove", Command::Remove { member: id, lost: true })
+            NextStep::send(leader, "Remove", Command::Remove { member: id, lost: true })
         }
-        (Some(node), None) => Next::stall(
+        (Some(node), None) => NextStep::stall(
             "ForeignVolume",
             format!(
                 "{pod} has come up with the disk of another node ({}); delete the claim {} and the pod",
@@ -250,7 +250,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
             ),
         ),
         (None, _) if can_do_without(view, saved, old) => {
-            Next::send(leader, "Remove", Command::Remove { member: id, lost: true })
+            NextStep::send(leader, "Remove", Command::Remove { member: id, lost: true })
         }
         (None, _) => delete_lost_claim(view, saved, pod),
     }
@@ -265,7 +265,7 @@ fn can_do_without(view: &ClusterView<'_>, saved: &SavedState, old: &Member) -> b
 }
 
 /// Deletes the claim if it is still the targeted one and still lost.
-fn delete_lost_claim(view: &ClusterView<'_>, saved: &SavedState, pod: &str) -> Next {
+fn delete_lost_claim(view: &ClusterView<'_>, saved: &SavedState, pod: &str) -> NextStep {
     let old_uid = saved.operation.target_uid.as_deref();
     let claim = view.claim(pod);
     let is_lost = view.is_volume_lost(pod) && is_lost_too_long(view, pod);
@@ -273,12 +273,12 @@ fn delete_lost_claim(view: &ClusterView<'_>, saved: &SavedState, pod: &str) -> N
         // The replacement volume is lost too.
         let mut saved = saved.clone();
         saved.operation.target_uid = Some(claim.uid.clone());
-        return Next::Save("WaitingForNode", Box::new(saved));
+        return NextStep::Save("WaitingForNode", Box::new(saved));
     }
     if claim.is_some_and(|claim| Some(claim.uid.as_str()) == old_uid) {
         // The volume may have come back since the operation began, and be missing again only briefly.
         if !is_lost_too_long(view, pod) {
-            return Next::Wait(
+            return NextStep::Wait(
                 "WaitingForNode",
                 format!(
                     "{pod} has its volume again, or has been without it for a moment only, and does not answer yet"
@@ -287,17 +287,17 @@ fn delete_lost_claim(view: &ClusterView<'_>, saved: &SavedState, pod: &str) -> N
         }
         return delete_claim_and_pod(view, pod);
     }
-    Next::Wait("WaitingForNode", format!("{pod} comes up with a new volume"))
+    NextStep::Wait("WaitingForNode", format!("{pod} comes up with a new volume"))
 }
 
 /// Deletes a claim and then its pod: a claim in use is removed only once the pod is gone.
-pub(super) fn delete_claim_and_pod(view: &ClusterView<'_>, pod: &str) -> Next {
+pub(super) fn delete_claim_and_pod(view: &ClusterView<'_>, pod: &str) -> NextStep {
     match (view.claim(pod), view.pod(pod)) {
         (Some(claim), _) if !claim.is_terminating => {
             let (claim, uid) = (names::claim(pod), claim.uid.clone());
-            Next::Do("DeleteClaim", PlannedAction::DeleteClaim { claim, uid })
+            NextStep::Do("DeleteClaim", PlannedAction::DeleteClaim { claim, uid })
         }
-        (_, Some(seen)) if !seen.is_terminating => Next::Do(
+        (_, Some(seen)) if !seen.is_terminating => NextStep::Do(
             "DeletePod",
             PlannedAction::DeletePod {
                 pod: pod.to_owned(),
@@ -307,8 +307,8 @@ pub(super) fn delete_claim_and_pod(view: &ClusterView<'_>, pod: &str) -> Next {
         // No kubelet confirms the end of a pod on a dead machine.
         (_, Some(seen)) if is_forced(view.cluster, pod) => {
             let (pod, uid) = (pod.to_owned(), seen.uid.clone());
-            Next::Do("DeletePod", PlannedAction::ForceDeletePod { pod, uid })
+            NextStep::Do("DeletePod", PlannedAction::ForceDeletePod { pod, uid })
         }
-        _ => Next::Wait("DeletePod", format!("{pod} and its claim are being deleted")),
+        _ => NextStep::Wait("DeletePod", format!("{pod} and its claim are being deleted")),
     }
 }

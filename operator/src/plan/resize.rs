@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crds::cluster::status::OperationKind;
 
-use super::{ClusterView, Due, Next, PlannedAction, storage_class};
+use super::{ClusterView, NextStep, OperationReadiness, PlannedAction, storage_class};
 use crate::names;
 use crate::observe::state::{ObservedClaim, ObservedSet, SavedState};
 
@@ -40,21 +40,23 @@ fn small_claims<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (String, 
     })
 }
 
-pub(super) fn due(view: &ClusterView<'_>) -> Due {
+pub(super) fn due(view: &ClusterView<'_>) -> OperationReadiness {
     let failed = small_claims(view).find_map(|(name, claim)| Some((name, claim.resize_error.as_ref()?)));
     if let Some((name, error)) = failed {
-        return Due::stall("VolumeResizeFailed", format!("{name} does not grow: {error}; {REMEDY}"));
+        return OperationReadiness::stall("VolumeResizeFailed", format!("{name} does not grow: {error}; {REMEDY}"));
     }
     match small_claims(view).next() {
-        Some(_) if view.observed.expandable == Some(false) => Due::stall(
+        Some(_) if view.observed.expandable == Some(false) => OperationReadiness::stall(
             "VolumeResizeFailed",
             "the storage class does not let volumes grow: set allowVolumeExpansion on it, or revert spec.persistence.size. Until \
              then the nodes use the present size",
         ),
         // The storage provider may take hours, so the lock is not held meanwhile.
-        Some((name, _)) => Due::Waits(format!("{name} grows; kubectl describe pvc {name} shows the progress")),
-        None if old_templates(view).next().is_none() => Due::No,
-        None => Due::begin(
+        Some((name, _)) => {
+            OperationReadiness::Waits(format!("{name} grows; kubectl describe pvc {name} shows the progress"))
+        }
+        None if old_templates(view).next().is_none() => OperationReadiness::No,
+        None => OperationReadiness::begin(
             OperationKind::Resize,
             format!("new volumes get {}", view.cluster.volume.0),
         ),
@@ -65,19 +67,19 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
 pub(super) fn delays_restart(view: &ClusterView<'_>) -> bool {
     let since = view.observed.saved.progressed_at;
     let is_recent = since.is_none_or(|since| view.observed.since(since) < RESTART_DELAY_MAX);
-    view.slots().len() == 1 && is_recent && matches!(due(view), Due::Waits(_))
+    view.slots().len() == 1 && is_recent && matches!(due(view), OperationReadiness::Waits(_))
 }
 
-pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> NextStep {
     if small_claims(view).next().is_some() {
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     if let Some((set, seen)) = old_templates(view).next() {
         if seen.is_terminating {
-            return Next::Wait("OrphanSet", format!("{set} is being recreated"));
+            return NextStep::Wait("OrphanSet", format!("{set} is being recreated"));
         }
         let (set, uid) = (set.clone(), seen.uid.clone());
-        return Next::Do("OrphanSet", PlannedAction::OrphanSet { set, uid });
+        return NextStep::Do("OrphanSet", PlannedAction::OrphanSet { set, uid });
     }
     let missing = view
         .cluster
@@ -86,7 +88,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         .map(|group| names::set(&view.cluster.name, &group.name));
     let missing: Vec<String> = missing.filter(|set| !view.observed.sets.contains_key(set)).collect();
     if !missing.is_empty() {
-        return Next::Wait("OrphanSet", format!("{missing:?} are being recreated"));
+        return NextStep::Wait("OrphanSet", format!("{missing:?} are being recreated"));
     }
-    Next::done(saved)
+    NextStep::done(saved)
 }

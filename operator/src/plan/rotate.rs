@@ -3,18 +3,18 @@
 
 use crds::cluster::status::OperationKind;
 
-use super::{ClusterView, Due, Next, PlannedAction};
+use super::{ClusterView, NextStep, OperationReadiness, PlannedAction};
 use crate::admin::MemberState;
 use crate::observe::certificates::CertificateState;
 use crate::observe::state::SavedState;
 use crate::plan::certificates::CertificateStep;
 
-pub(super) fn due(view: &ClusterView<'_>) -> Due {
+pub(super) fn due(view: &ClusterView<'_>) -> OperationReadiness {
     let state = &view.observed.certificates;
     if !view.cluster.has_certificates() || !(state.is_ca_due || state.has_previous) {
-        return Due::No;
+        return OperationReadiness::No;
     }
-    Due::begin(OperationKind::RotateCA, "the certificate authority is renewed")
+    OperationReadiness::begin(OperationKind::RotateCA, "the certificate authority is renewed")
 }
 
 /// The pods of the responding nodes whose reported hash differs from `wanted`.
@@ -30,7 +30,7 @@ fn behind<'a>(
         .collect()
 }
 
-pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> NextStep {
     let CertificateState {
         is_ca_due,
         has_previous,
@@ -40,36 +40,36 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         ..
     } = &view.observed.certificates;
     if !view.cluster.has_certificates() {
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     if *is_ca_due && !has_previous {
-        return Next::Do("NewCA", PlannedAction::Certificates(CertificateStep::NewCa));
+        return NextStep::Do("NewCA", PlannedAction::Certificates(CertificateStep::NewCa));
     }
     if !has_previous {
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     let Some(ring) = view.ring() else {
-        return Next::wait_for_leader();
+        return NextStep::wait_for_leader();
     };
     // An unresponsive member blocks the rotation, because it would come back trusting only the old CA. A recreated or
     // never-started pod begins with the current Secret.
     let is_unresponsive = |pod: &str| view.pod(pod).is_some() && view.node(pod).is_none();
     let mut members = ring.members.iter().filter(|member| member.state != MemberState::Lost);
     if let Some(member) = members.find(|member| is_unresponsive(&member.pod)) {
-        return Next::Wait("WaitingForNodes", format!("{} does not answer", member.pod));
+        return NextStep::Wait("WaitingForNodes", format!("{} does not answer", member.pod));
     }
     if !is_leaf_of_current {
         let behind = behind(view, |node| node.trust.as_ref(), bundle_hash);
         if !behind.is_empty() {
-            return Next::Wait("Trust", format!("{behind:?} do not trust the new CA yet"));
+            return NextStep::Wait("Trust", format!("{behind:?} do not trust the new CA yet"));
         }
-        return Next::Do("NewLeaf", PlannedAction::Certificates(CertificateStep::NewLeaf));
+        return NextStep::Do("NewLeaf", PlannedAction::Certificates(CertificateStep::NewLeaf));
     }
     let behind = behind(view, |node| node.certificate.as_ref(), leaf_hash);
     if !behind.is_empty() {
-        return Next::Wait("Show", format!("{behind:?} do not present the new certificate yet"));
+        return NextStep::Wait("Show", format!("{behind:?} do not present the new certificate yet"));
     }
-    Next::Do(
+    NextStep::Do(
         "ForgetOld",
         PlannedAction::Certificates(CertificateStep::RemovePrevious),
     )

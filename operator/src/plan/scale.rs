@@ -13,9 +13,9 @@ use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::placement::VolumePolicy;
 use crds::cluster::status::OperationKind;
 
-use super::cluster_view::Slot;
+use super::cluster_view::DesiredPod;
 use super::gate::Disruption;
-use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, gate, is_forced};
+use super::{ClusterView, NextStep, OperationReadiness, PlannedAction, Stall, Target, gate, is_forced};
 use crate::admin::{Command, DrainMode, MemberState, RaftId, Role};
 use crate::names;
 use crate::observe::state::SavedState;
@@ -30,34 +30,34 @@ const CLAIM_GRACE: Duration = Duration::from_secs(3600);
 fn missing_pods(view: &ClusterView<'_>, saved: &SavedState) -> u32 {
     let groups = view.cluster.kept_groups();
     let kept: u32 = groups.filter_map(|group| saved.groups.get(&group.name)).sum();
-    let is_staying = |slot: &&Slot| view.is_removed(slot) && view.is_pod_ready(&slot.pod);
+    let is_staying = |slot: &&DesiredPod| view.is_removed(slot) && view.is_pod_ready(&slot.pod);
     let staying = view.slots().iter().filter(is_staying).skip(1).count();
     let staying = u32::try_from(staying).unwrap_or(u32::MAX);
     view.replicas.saturating_sub(kept).saturating_sub(staying)
 }
 
-pub(super) fn up_due(view: &ClusterView<'_>) -> Due {
+pub(super) fn up_due(view: &ClusterView<'_>) -> OperationReadiness {
     let missing = missing_pods(view, &view.observed.saved);
     if missing == 0 || view.ring().is_none() {
-        return Due::No;
+        return OperationReadiness::No;
     }
     if let Some(stall) = next(view, &view.observed.saved).and_then(|next| volume_kept(view, &next.pod)) {
-        return Due::Blocked(stall);
+        return OperationReadiness::Blocked(stall);
     }
     let pods = view.observed.saved.pods();
-    Due::begin(
+    OperationReadiness::begin(
         OperationKind::ScaleUp,
         format!("from {pods} to {} nodes", pods + missing),
     )
 }
 
-pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> NextStep {
     if view.ring().is_none() {
-        return Next::wait_for_leader();
+        return NextStep::wait_for_leader();
     }
     // Manually added pods whose nodes are not members are removed first.
     if let Some(action) = surplus_pods(view, saved) {
-        return Next::Do("ShrinkSet", action);
+        return NextStep::Do("ShrinkSet", action);
     }
     let cluster = view.cluster;
     let step = u32::try_from(cluster.spec.autoscaling.scale_up.max_step)
@@ -65,7 +65,7 @@ pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         .max(1);
     let missing = missing_pods(view, saved).min(step);
     if missing == 0 {
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     let mut grown = saved.clone();
     for _ in 0..missing {
@@ -76,22 +76,22 @@ pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         // Delete the claim of a previously removed node, or the new pod would start on its disk.
         if let Some(claim) = view.claim(&next.pod).filter(|claim| claim.retired.is_some()) {
             if claim.is_terminating {
-                return Next::Wait("DeleteClaim", format!("the old claim of {} is being deleted", next.pod));
+                return NextStep::Wait("DeleteClaim", format!("the old claim of {} is being deleted", next.pod));
             }
             let (claim, uid) = (names::claim(&next.pod), claim.uid.clone());
-            return Next::Do("DeleteClaim", PlannedAction::DeleteClaim { claim, uid });
+            return NextStep::Do("DeleteClaim", PlannedAction::DeleteClaim { claim, uid });
         }
         grown.groups.insert(next.group, next.ordinal + 1);
     }
     if grown.groups == saved.groups {
-        return Next::Done(Box::new(grown));
+        return NextStep::Done(Box::new(grown));
     }
-    Next::Save("Grow", Box::new(grown))
+    NextStep::Save("Grow", Box::new(grown))
 }
 
 /// The next pod to add: in the group with the fewest pods. On a tie it is in the zone of the node that it replaces, so
 /// that the spread stays, or else in the first such group.
-fn next(view: &ClusterView<'_>, saved: &SavedState) -> Option<Slot> {
+fn next(view: &ClusterView<'_>, saved: &SavedState) -> Option<DesiredPod> {
     let pods = |name: &str| saved.groups.get(name).copied().unwrap_or_default();
     let groups = view.cluster.kept_groups();
     let replaced = scale_down_candidate(view).filter(|slot| view.is_removed(slot));
@@ -101,7 +101,7 @@ fn next(view: &ClusterView<'_>, saved: &SavedState) -> Option<Slot> {
         |name: &str| view.cluster.spec.autoscaling.mode != AutoscalingMode::Disabled && view.is_group_down(name);
     let least = groups.min_by_key(|group| (is_avoided(&group.name), pods(&group.name), group.zone != zone))?;
     let ordinal = pods(&least.name);
-    Some(Slot {
+    Some(DesiredPod {
         pod: names::pod(&view.cluster.name, &least.name, ordinal),
         group: least.name.clone(),
         zone: least.zone.clone(),
@@ -124,28 +124,28 @@ fn volume_kept(view: &ClusterView<'_>, pod: &str) -> Option<Stall> {
     })
 }
 
-pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
+pub(super) fn down_due(view: &ClusterView<'_>) -> OperationReadiness {
     let cluster = view.cluster;
     let pods = view.observed.saved.pods();
     let Some(slot) = scale_down_candidate(view).filter(|_| view.ring().is_some()) else {
-        return Due::No;
+        return OperationReadiness::No;
     };
     if pods <= view.replicas.max(cluster.floor()) && !view.is_removed(slot) {
-        return Due::No;
+        return OperationReadiness::No;
     }
     let member = view.member_in(&slot.pod);
-    let is_awaited = |other: &&Slot| !view.is_removed(other) && !view.has_member_in(&other.pod);
+    let is_awaited = |other: &&DesiredPod| !view.is_removed(other) && !view.has_member_in(&other.pod);
     if let Some(successor) = view.slots().iter().find(is_awaited)
         && member.is_some()
         && view.is_removed(slot)
     {
-        return Due::Waits(format!("{} is removed when {} has joined", slot.pod, successor.pod));
+        return OperationReadiness::Waits(format!("{} is removed when {} has joined", slot.pod, successor.pod));
     }
     // A node that never joined holds no data and may be removed regardless of the others' health.
     if member.is_some()
         && let Some(reason) = gate::blocker(view, &slot.pod, Disruption::Removal)
     {
-        return Due::Waits(format!(
+        return OperationReadiness::Waits(format!(
             "{} is removed when the other nodes are healthy: {reason}",
             slot.pod
         ));
@@ -159,17 +159,17 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
         "from {pods} to {} nodes: {} is drained and removed",
         view.replicas, slot.pod
     );
-    Due::begin_on(OperationKind::ScaleDown, target, message)
+    OperationReadiness::begin_on(OperationKind::ScaleDown, target, message)
 }
 
 /// The pod to remove: one of a removed zone, the last pod of a group if it has not joined, otherwise that of the largest
 /// group. On a tie, a pod with the `retire` annotation wins, then the last group.
-fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
+fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a DesiredPod> {
     candidate_among(view, &view.observed.saved.groups)
 }
 
 /// The pods that scale-downs will remove, in that order.
-pub(super) fn leaving<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
+pub(super) fn leaving<'a>(view: &'a ClusterView<'_>) -> Vec<&'a DesiredPod> {
     let (mut groups, mut leaving) = (view.observed.saved.groups.clone(), Vec::new());
     let wanted = view.replicas.max(view.cluster.floor());
     while let Some(slot) = candidate_among(view, &groups)
@@ -181,7 +181,7 @@ pub(super) fn leaving<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
     leaving
 }
 
-fn candidate_among<'a>(view: &'a ClusterView<'_>, groups: &BTreeMap<String, u32>) -> Option<&'a Slot> {
+fn candidate_among<'a>(view: &'a ClusterView<'_>, groups: &BTreeMap<String, u32>) -> Option<&'a DesiredPod> {
     let last = view
         .slots()
         .iter()
@@ -198,58 +198,58 @@ fn candidate_among<'a>(view: &'a ClusterView<'_>, groups: &BTreeMap<String, u32>
     })
 }
 
-pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> NextStep {
     let Some(pod) = saved.operation.target.as_deref() else {
-        return Next::done(saved);
+        return NextStep::done(saved);
     };
     let Some(slot) = view.slot(pod) else {
         // The group has already shrunk; only the pod remains to be deleted.
         return match (surplus_pods(view, saved), view.pod(pod)) {
-            (Some(action), _) => Next::Do("ShrinkSet", action),
+            (Some(action), _) => NextStep::Do("ShrinkSet", action),
             // The StatefulSet was scaled up manually and further nodes have joined: adopt them first.
-            (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => Next::done(saved),
+            (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => NextStep::done(saved),
             // The StatefulSet deletes no surplus pod while it fails to create another, for which this one may hold the quota.
             (None, Some(seen))
                 if !seen.is_terminating && view.observed.sets.values().any(|set| set.refusal.is_some()) =>
             {
                 let (pod, uid) = (pod.to_owned(), seen.uid.clone());
-                Next::Do("ShrinkSet", PlannedAction::DeletePod { pod, uid })
+                NextStep::Do("ShrinkSet", PlannedAction::DeletePod { pod, uid })
             }
-            (None, Some(seen)) if seen.is_terminating => Next::Wait("ShrinkSet", format!("{pod} is terminating")),
-            (None, Some(_)) => Next::Wait("ShrinkSet", format!("the StatefulSet has not deleted {pod} yet")),
-            (None, None) => Next::done(saved),
+            (None, Some(seen)) if seen.is_terminating => NextStep::Wait("ShrinkSet", format!("{pod} is terminating")),
+            (None, Some(_)) => NextStep::Wait("ShrinkSet", format!("the StatefulSet has not deleted {pod} yet")),
+            (None, None) => NextStep::done(saved),
         };
     };
     let Some(leader) = view.leader() else {
-        return Next::wait_for_leader();
+        return NextStep::wait_for_leader();
     };
     let id = saved.target_member();
     let Some(member) = id.and_then(|id| view.member(id)) else {
         // A node that joined in this pod meanwhile needs a new operation.
         if view.has_member_in(pod) {
-            return Next::done(saved);
+            return NextStep::done(saved);
         }
         return shrink(view, saved, slot, id);
     };
     let id = member.raft_id;
     if member.state == MemberState::Lost {
-        return Next::Wait(
+        return NextStep::Wait(
             "Remove",
             format!("{pod} was declared lost; its shards are being re-replicated"),
         );
     }
     if saved.pods() <= view.replicas {
         return match member.state {
-            MemberState::Leaving => Next::send(leader, "Undrain", Command::Undrain { member: id }),
-            _ => Next::done(saved),
+            MemberState::Leaving => NextStep::send(leader, "Undrain", Command::Undrain { member: id }),
+            _ => NextStep::done(saved),
         };
     }
     if is_forced(view.cluster, pod) && !member.reachable {
-        return Next::send(leader, "Remove", Command::Remove { member: id, lost: true });
+        return NextStep::send(leader, "Remove", Command::Remove { member: id, lost: true });
     }
     if member.state != MemberState::Leaving {
         let mode = DrainMode::Remove;
-        return Next::send(leader, "Drain", Command::Drain { member: id, mode });
+        return NextStep::send(leader, "Drain", Command::Drain { member: id, mode });
     }
     if !member.is_drained() || member.role == Role::Voter {
         let left = match (member.wal_bytes, member.uploads) {
@@ -269,28 +269,28 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
                 view.cluster.name,
                 names::FORCE_REMOVE
             );
-            return Next::stall("DrainStuck", hint);
+            return NextStep::stall("DrainStuck", hint);
         }
-        return Next::Wait("Drain", left);
+        return NextStep::Wait("Drain", left);
     }
     // The remaining voters need a caught-up majority without this node. Do not wait for all of them: one may be lost,
     // and its replacement waits for this operation.
     let voters = view.voters().count();
     let caught_up = view.voters().filter(|voter| voter.is_caught_up()).count();
     if caught_up * 2 <= voters {
-        return Next::Wait("Drain", format!("{caught_up} of {voters} voters are caught up"));
+        return NextStep::Wait("Drain", format!("{caught_up} of {voters} voters are caught up"));
     }
     let lost = false;
-    Next::send(leader, "Remove", Command::Remove { member: id, lost })
+    NextStep::send(leader, "Remove", Command::Remove { member: id, lost })
 }
 
 /// After the node has left the ring: marks its claim as retired, then shrinks its group.
-fn shrink(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, id: Option<RaftId>) -> Next {
+fn shrink(view: &ClusterView<'_>, saved: &SavedState, slot: &DesiredPod, id: Option<RaftId>) -> NextStep {
     if saved.groups.get(&slot.group).copied().unwrap_or_default() != slot.ordinal + 1 {
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     if saved.pods() <= view.replicas && id.is_none() {
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     // A claim that was retired before its node joined names no member, so `surplus_pods` would take the ready pod for one.
     let is_unmarked = |retired: Option<&str>| retired.is_none_or(|member| member.is_empty() && id.is_some());
@@ -303,14 +303,14 @@ fn shrink(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, id: Option<Ra
             uid: claim.uid.clone(),
             member: id,
         };
-        return Next::Do("RetireClaim", action);
+        return NextStep::Do("RetireClaim", action);
     }
     let mut saved = saved.clone();
     saved.groups.insert(slot.group.clone(), slot.ordinal);
     if let Some(id) = id {
         saved.retire(id);
     }
-    Next::Save("Shrink", Box::new(saved))
+    NextStep::Save("Shrink", Box::new(saved))
 }
 
 /// Shrinks a StatefulSet that has more pods than its group, after a removal or manual scaling, but only while the ring

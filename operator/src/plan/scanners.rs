@@ -18,25 +18,25 @@ use super::cluster_view::{ring, was_standalone};
 use crate::cluster::Cluster;
 use crate::cluster::scanners::ScannerPool;
 use crate::objects::scanners::{Release, ScannerInputs};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScannerPlan {
     /// The inputs of the pool's objects, or why it has none.
-    pub inputs: Result<ScannerInputs, Stopped>,
+    pub inputs: Result<ScannerInputs, PoolStopReason>,
     pub status: ScannersStatus,
 }
 
 /// Why a pool that the spec asks for does not run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stopped {
+pub enum PoolStopReason {
     Hibernated,
     NoRing,
     NotFinalized,
     MixedVersions,
 }
 
-impl Stopped {
+impl PoolStopReason {
     /// The reason of the condition `ScannersReady`.
     pub fn reason(self) -> &'static str {
         match self {
@@ -60,7 +60,7 @@ impl Stopped {
 }
 
 /// The plan for the pool; `None` without `spec.scanners`.
-pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<ScannerPlan> {
+pub fn decide(cluster: &Cluster, observed: &ObservedCluster) -> Option<ScannerPlan> {
     let pool = cluster.scanners.as_deref()?;
     let mut status = ScannersStatus {
         ready_replicas: number(observed.scanners.ready()),
@@ -89,22 +89,22 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<ScannerPlan> {
 }
 
 /// The inputs of the pool's objects; `None` unless the pool runs.
-pub(super) fn inputs(cluster: &Cluster, observed: &Observed) -> Option<ScannerInputs> {
+pub(super) fn inputs(cluster: &Cluster, observed: &ObservedCluster) -> Option<ScannerInputs> {
     decide(cluster, observed)?.inputs.ok()
 }
 
 /// The release that scanners may run now.
-fn release(cluster: &Cluster, observed: &Observed) -> Result<Release, Stopped> {
+fn release(cluster: &Cluster, observed: &ObservedCluster) -> Result<Release, PoolStopReason> {
     if cluster.spec.hibernated {
-        return Err(Stopped::Hibernated);
+        return Err(PoolStopReason::Hibernated);
     }
     // A running pool must outlast an election.
     let level = ring(cluster, observed)
         .map(|ring| ring.format)
         .or(observed.feature_level);
     match level.filter(|_| observed.saved.bootstrapped && !was_standalone(cluster, observed)) {
-        None => return Err(Stopped::NoRing),
-        Some(..feature_level::SCANNERS) => return Err(Stopped::NotFinalized),
+        None => return Err(PoolStopReason::NoRing),
+        Some(..feature_level::SCANNERS) => return Err(PoolStopReason::NotFinalized),
         Some(_) => {}
     }
     let mut versions = observed.pods.values().filter_map(|pod| pod.version.as_ref());
@@ -114,11 +114,11 @@ fn release(cluster: &Cluster, observed: &Observed) -> Result<Release, Stopped> {
     let deployment = observed.scanners.deployment.as_ref();
     deployment
         .and_then(|found| found.release.clone())
-        .ok_or(Stopped::MixedVersions)
+        .ok_or(PoolStopReason::MixedVersions)
 }
 
 /// The count in mode Operator, and its reason. Records the present need in `status`.
-fn scale(pool: &ScannerPool, observed: &Observed, present: u32, status: &mut ScannersStatus) -> (u32, String) {
+fn scale(pool: &ScannerPool, observed: &ObservedCluster, present: u32, status: &mut ScannersStatus) -> (u32, String) {
     let (min, max) = (pool.replicas_min(), pool.replicas_max());
     let stabilization = &pool.spec.scale_down.stabilization;
     let window = stabilization.duration().unwrap_or_default();

@@ -5,7 +5,7 @@
 //! claim that is older than its StatefulSet is replaced,
 //! so one that a user or a webhook has given another class stays, and no node moves twice for one change.
 
-use super::{ClusterView, Due, Slot, moves};
+use super::{ClusterView, DesiredPod, OperationReadiness, moves};
 use crate::names;
 use crate::observe::state::ObservedSet;
 
@@ -35,14 +35,14 @@ impl Hindrance {
 }
 
 /// The slot's StatefulSet, if a claim that it creates now has the spec's class.
-fn current_set<'a>(view: &ClusterView<'a>, slot: &Slot) -> Option<&'a ObservedSet> {
+fn current_set<'a>(view: &ClusterView<'a>, slot: &DesiredPod) -> Option<&'a ObservedSet> {
     let set = view.observed.sets.get(&names::set(&view.cluster.name, &slot.group))?;
     let is_current = set.claim_template.as_ref()?.is_current(view.cluster);
     (is_current && !set.is_terminating).then_some(set)
 }
 
 /// Whether the slot's volume is to be replaced by one of the spec's class.
-pub(super) fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
+pub(super) fn is_outdated(view: &ClusterView<'_>, slot: &DesiredPod) -> bool {
     let wanted = &view.cluster.spec.persistence.storage_class_name;
     let Some(claim) = view.claim(&slot.pod).filter(|claim| claim.has_volume) else {
         return false;
@@ -51,12 +51,12 @@ pub(super) fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
     wanted.is_some() && claim.class != *wanted && is_older && !view.is_removed(slot)
 }
 
-pub fn outdated<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
+pub fn outdated<'a>(view: &'a ClusterView<'_>) -> Vec<&'a DesiredPod> {
     view.slots().iter().filter(|slot| is_outdated(view, slot)).collect()
 }
 
 /// The node to move; `None` if all have their class, or a StatefulSet is being recreated.
-pub fn next<'a>(view: &'a ClusterView<'_>) -> Result<Option<&'a Slot>, Hindrance> {
+pub fn next<'a>(view: &'a ClusterView<'_>) -> Result<Option<&'a DesiredPod>, Hindrance> {
     let outdated = outdated(view);
     let Some(first) = outdated.first() else {
         return Ok(None);
@@ -67,8 +67,8 @@ pub fn next<'a>(view: &'a ClusterView<'_>) -> Result<Option<&'a Slot>, Hindrance
     if let Some(remedy) = moves::deferral(view) {
         return Err(Hindrance::Spec(remedy));
     }
-    let obstacle = |slot: &Slot| view.obstacle(&slot.pod).filter(|obstacle| !obstacle.has_other_machine);
-    let hindrance = |slot: &Slot| {
+    let obstacle = |slot: &DesiredPod| view.obstacle(&slot.pod).filter(|obstacle| !obstacle.has_other_machine);
+    let hindrance = |slot: &DesiredPod| {
         let unbindable = view.observed.external_state.placement.unbindable.get(&slot.pod);
         let no_machine = obstacle(slot).map(|obstacle| Hindrance::NoMachine(obstacle.cause.clone()));
         no_machine.or(unbindable.cloned().map(Hindrance::Unbindable))
@@ -80,7 +80,7 @@ pub fn next<'a>(view: &'a ClusterView<'_>) -> Result<Option<&'a Slot>, Hindrance
 }
 
 /// Whether nothing but the cluster's health keeps the slot's volume from being replaced.
-pub(super) fn is_due(view: &ClusterView<'_>, slot: &Slot) -> bool {
+pub(super) fn is_due(view: &ClusterView<'_>, slot: &DesiredPod) -> bool {
     let is_bindable = !view
         .observed
         .external_state
@@ -106,17 +106,21 @@ pub(super) fn held(view: &ClusterView<'_>) -> Option<String> {
 }
 
 /// The wait of the outdated volumes while no node can move, unless they are [`held`].
-pub(super) fn wait(view: &ClusterView<'_>) -> Due {
-    let Some(progress) = progress(view) else { return Due::No };
+pub(super) fn wait(view: &ClusterView<'_>) -> OperationReadiness {
+    let Some(progress) = progress(view) else {
+        return OperationReadiness::No;
+    };
     match next(view) {
-        Ok(_) => Due::Waits(format!("{progress}; the next moves when all are healthy")),
-        Err(Hindrance::Spec(_)) => Due::No,
-        Err(hindrance @ Hindrance::NoMachine(_)) => Due::Waits(format!("{progress}: {}", hindrance.remedy())),
+        Ok(_) => OperationReadiness::Waits(format!("{progress}; the next moves when all are healthy")),
+        Err(Hindrance::Spec(_)) => OperationReadiness::No,
+        Err(hindrance @ Hindrance::NoMachine(_)) => {
+            OperationReadiness::Waits(format!("{progress}: {}", hindrance.remedy()))
+        }
         Err(hindrance @ Hindrance::Unbindable(_)) => {
-            Due::stall("StorageClassUnusable", format!("{progress}: {}", hindrance.remedy()))
+            OperationReadiness::stall("StorageClassUnusable", format!("{progress}: {}", hindrance.remedy()))
         }
         Err(hindrance @ Hindrance::ClassNotFound) => {
-            Due::stall("StorageClassNotFound", format!("{progress}: {}", hindrance.remedy()))
+            OperationReadiness::stall("StorageClassNotFound", format!("{progress}: {}", hindrance.remedy()))
         }
     }
 }

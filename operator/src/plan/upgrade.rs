@@ -13,11 +13,11 @@ use crds::cluster::status::OperationKind;
 use crds::cluster::storage::CredentialsMode;
 use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
 
-use super::cluster_view::Slot;
+use super::cluster_view::DesiredPod;
 use super::gate::Disruption;
 use super::{
-    ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, deleted_claims, gate, scale, storage_class,
-    window,
+    ClusterView, NextStep, OperationReadiness, PlannedAction, Stall, Target, annotation, deleted_claims, gate, scale,
+    storage_class, window,
 };
 use crate::admin::{Command, Drain, DrainMode, Member, Role, StorageProblem, storage_problem_in};
 use crate::names;
@@ -82,18 +82,18 @@ fn may_lack_identity(view: &ClusterView<'_>, pod: &ObservedPod) -> bool {
             .is_some_and(|since| view.observed.since(since) >= RETRY_AFTER)
 }
 
-fn is_broken(view: &ClusterView<'_>, slot: &Slot) -> bool {
+fn is_broken(view: &ClusterView<'_>, slot: &DesiredPod) -> bool {
     view.pod(&slot.pod)
         .is_some_and(|pod| !pod.is_ready && !pod.is_terminating)
 }
 
 /// Why a healthy pod could not be scheduled again. A broken one has nothing to lose.
-fn obstacle<'a>(view: &ClusterView<'a>, slot: &Slot) -> Option<&'a Obstacle> {
+fn obstacle<'a>(view: &ClusterView<'a>, slot: &DesiredPod) -> Option<&'a Obstacle> {
     view.obstacle(&slot.pod).filter(|_| !is_broken(view, slot))
 }
 
 /// Whether the upgrade strategy wants this pod replaced.
-fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
+fn is_outdated(view: &ClusterView<'_>, slot: &DesiredPod) -> bool {
     if view.is_current(slot) != Some(false) {
         return false;
     }
@@ -111,7 +111,7 @@ fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
 }
 
 /// The pods that are about to be removed or to get a new volume, so that a restart would be wasted on them.
-pub(super) fn superseded<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
+pub(super) fn superseded<'a>(view: &'a ClusterView<'_>) -> Vec<&'a DesiredPod> {
     let is_clustered = !view.cluster.is_single && !view.was_standalone();
     // A canary must be the only pod that changes.
     if !is_clustered || view.cluster.spec.upgrade.partition > 0 {
@@ -127,7 +127,7 @@ pub(super) fn superseded<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
 }
 
 /// The pods that the rollout restarts.
-pub(super) fn outdated<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
+pub(super) fn outdated<'a>(view: &'a ClusterView<'_>) -> Vec<&'a DesiredPod> {
     let mut outdated = Vec::from_iter(view.slots().iter().filter(|slot| is_outdated(view, slot)));
     if !outdated.is_empty() {
         let superseded = superseded(view);
@@ -138,7 +138,7 @@ pub(super) fn outdated<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
 
 /// The sort key of a rollout: broken pods, nodes without their bucket, learners, voters, the leader; then by group, and highest
 /// ordinal first.
-fn order(view: &ClusterView<'_>, slot: &Slot) -> (bool, u8, usize, u32) {
+fn order(view: &ClusterView<'_>, slot: &DesiredPod) -> (bool, u8, usize, u32) {
     let class = match view.member_in(&slot.pod) {
         _ if is_broken(view, slot) => 0,
         Some(member) if view.is_leader(member) => 3,
@@ -150,17 +150,17 @@ fn order(view: &ClusterView<'_>, slot: &Slot) -> (bool, u8, usize, u32) {
     (can_wait, class, group.unwrap_or(usize::MAX), u32::MAX - slot.ordinal)
 }
 
-pub(super) fn due(view: &ClusterView<'_>) -> Due {
+pub(super) fn due(view: &ClusterView<'_>) -> OperationReadiness {
     if let Some(stall) = deleted_claims::stall(view) {
-        return Due::Blocked(stall);
+        return OperationReadiness::Blocked(stall);
     }
     if let Some(stall) = blocked(view).filter(|_| view.slots().iter().any(|slot| is_outdated(view, slot))) {
-        return Due::Blocked(stall);
+        return OperationReadiness::Blocked(stall);
     }
     let mut outdated = outdated(view);
     outdated.sort_by_key(|slot| (obstacle(view, slot).is_some(), order(view, slot)));
     let Some(next) = outdated.first() else {
-        return Due::No;
+        return OperationReadiness::No;
     };
     let is_broken = is_broken(view, next);
     if !is_broken {
@@ -168,21 +168,21 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
             Ok(None) => {}
             // The log of a node without its bucket would not last until the window.
             Ok(Some(_)) if view.needs_restart_for_storage(next) => {}
-            Ok(Some(_)) => return Due::No,
-            Err(message) => return Due::stall("MaintenanceWindowInvalid", message),
+            Ok(Some(_)) => return OperationReadiness::No,
+            Err(message) => return OperationReadiness::stall("MaintenanceWindowInvalid", message),
         }
         if let Some(Obstacle { cause, .. }) = obstacle(view, next) {
-            return Due::Waits(format!(
+            return OperationReadiness::Waits(format!(
                 "{} is not restarted, because it could not start again: {cause}, and no other can take it with its volume. \
                  Make that machine fit, drain it, or revert the change",
                 next.pod
             ));
         }
         if super::resize::delays_restart(view) && !view.needs_restart_for_storage(next) {
-            return Due::Waits(format!("{} is restarted when its volume has grown", next.pod));
+            return OperationReadiness::Waits(format!("{} is restarted when its volume has grown", next.pod));
         }
         if let Some(reason) = gate::blocker(view, &next.pod, Disruption::Restart) {
-            return Due::Waits(format!(
+            return OperationReadiness::Waits(format!(
                 "{} is restarted when the other nodes are healthy: {reason}",
                 next.pod
             ));
@@ -193,7 +193,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
         member: None,
         uid: view.pod(&next.pod).map(|pod| pod.uid.clone()),
     };
-    Due::begin_on(kind(view), target, format!("{} is brought up to date", next.pod))
+    OperationReadiness::begin_on(kind(view), target, format!("{} is brought up to date", next.pod))
 }
 
 /// `Upgrade` if the version changes, otherwise `Restart`.
@@ -221,7 +221,7 @@ fn deferral(view: &ClusterView<'_>, outdated: usize) -> Result<Option<&'static s
 
 /// Why the spec holds back outdated pods; `None` if they are being restarted.
 pub(super) fn held(view: &ClusterView<'_>) -> Option<String> {
-    let old: Vec<&Slot> = view
+    let old: Vec<&DesiredPod> = view
         .slots()
         .iter()
         .filter(|slot| view.is_current(slot) == Some(false))
@@ -270,9 +270,9 @@ pub(super) fn old_nodes(view: &ClusterView<'_>) -> Option<Stall> {
     })
 }
 
-pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> NextStep {
     let Some(slot) = saved.operation.target.as_deref().and_then(|pod| view.slot(pod)) else {
-        return Next::done(saved);
+        return NextStep::done(saved);
     };
     let Some(pod) = view.pod(&slot.pod) else {
         return wait(format!("{} is being recreated", slot.pod));
@@ -281,20 +281,20 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         return wait(format!("{} is terminating", slot.pod));
     }
     match view.is_current(slot) {
-        Some(false) if deleted_claims::forbids_restart(view, &slot.pod) => Next::done(saved),
+        Some(false) if deleted_claims::forbids_restart(view, &slot.pod) => NextStep::done(saved),
         // A drain that has begun is then a stray one, which is cancelled.
-        Some(false) if obstacle(view, slot).is_some() => Next::done(saved),
+        Some(false) if obstacle(view, slot).is_some() => NextStep::done(saved),
         Some(false) => replace(view, saved, slot, &pod.uid),
         _ => wait_until_ready(view, saved, slot, pod),
     }
 }
 
-fn wait(message: String) -> Next {
-    Next::Wait("Restart", message)
+fn wait(message: String) -> NextStep {
+    NextStep::Wait("Restart", message)
 }
 
 /// Drains and restarts an outdated pod.
-fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -> Next {
+fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &DesiredPod, uid: &str) -> NextStep {
     let node = view.node(&slot.pod);
     let member = view.member_in(&slot.pod);
     if !is_broken(view, slot) && !view.cluster.is_single {
@@ -302,15 +302,15 @@ fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -
         if gate::blocker(view, &slot.pod, Disruption::Restart).is_some() || blocked(view).is_some() {
             return match (node.map(|node| node.drain), member) {
                 (Some(Drain::Restart | Drain::RestartReady), Some(member)) => {
-                    Next::send(&slot.pod, "Undrain", Command::Undrain { member: member.raft_id })
+                    NextStep::send(&slot.pod, "Undrain", Command::Undrain { member: member.raft_id })
                 }
-                _ => Next::done(saved),
+                _ => NextStep::done(saved),
             };
         }
         if let Some(member) = member {
             match node.map(|node| node.drain) {
                 Some(Drain::None) => {
-                    return Next::send(
+                    return NextStep::send(
                         &slot.pod,
                         "Drain",
                         Command::Drain {
@@ -320,13 +320,13 @@ fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -
                     );
                 }
                 Some(Drain::Restart) if view.observed.step_age() < HAND_OVER_MAX && view.members().count() > 1 => {
-                    return Next::Wait("Drain", format!("{} transfers its leaderships", slot.pod));
+                    return NextStep::Wait("Drain", format!("{} transfers its leaderships", slot.pod));
                 }
                 _ => {}
             }
         }
     }
-    Next::Do(
+    NextStep::Do(
         "Evict",
         PlannedAction::Evict {
             pod: slot.pod.clone(),
@@ -336,15 +336,15 @@ fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -
 }
 
 /// Waits until an updated pod is healthy and has been ready for `minReadySeconds`.
-fn wait_until_ready(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, pod: &ObservedPod) -> Next {
+fn wait_until_ready(view: &ClusterView<'_>, saved: &SavedState, slot: &DesiredPod, pod: &ObservedPod) -> NextStep {
     let answers = view.node(&slot.pod).is_some();
     if !view.cluster.is_single && answers && view.ring().is_some() && view.member_in(&slot.pod).is_none() {
         // The node has not joined or has another disk, so it cannot become ready. Release the lock for a replacement.
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     if !view.cluster.is_single && super::replace::is_lost_too_long(view, &slot.pod) {
         // The pod's volume is lost. Release the lock for a replacement.
-        return Next::done(saved);
+        return NextStep::done(saved);
     }
     if !pod.is_ready {
         return wait(format!("{} is not ready", slot.pod));
@@ -368,9 +368,9 @@ fn wait_until_ready(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, pod
     let ready_for = pod.ready_since.map(|since| view.observed.now.duration_since(since));
     let ready_for = ready_for.and_then(|elapsed| Duration::try_from(elapsed).ok());
     if ready_for.is_none_or(|ready_for| ready_for < soak) {
-        return Next::Wait(SOAK, format!("{} is watched for {} s", slot.pod, soak.as_secs()));
+        return NextStep::Wait(SOAK, format!("{} is watched for {} s", slot.pod, soak.as_secs()));
     }
-    Next::done(saved)
+    NextStep::done(saved)
 }
 
 /// The leader's pod and the format level to enable, once every node supports it and runs the desired version, and

@@ -6,28 +6,28 @@ use crds::cluster::storage::StorageType;
 
 use super::Effect::{AccessEnds, DataDeleted, Note};
 use super::Preview;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 /// The object whose deletion removes a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deleted {
+pub enum DeletedObject {
     Resource,
     /// Kubernetes deletes the volume claims too, and admits no Job that would empty the bucket.
     Namespace,
 }
 
-pub fn of_cluster(resource: &TracingCluster, deleted: Deleted, observed: &Observed) -> Preview {
+pub fn of_cluster(resource: &TracingCluster, deleted: DeletedObject, observed: &ObservedCluster) -> Preview {
     let spec = &resource.spec;
     let mut preview = Preview {
         removed_pods: observed.pods.keys().cloned().collect(),
         ..Preview::default()
     };
     preview.add(AccessEnds.of(match deleted {
-        Deleted::Resource => "the cluster is deleted, and takes neither spans nor queries",
-        Deleted::Namespace => "the cluster is deleted with its namespace, and takes neither spans nor queries",
+        DeletedObject::Resource => "the cluster is deleted, and takes neither spans nor queries",
+        DeletedObject::Namespace => "the cluster is deleted with its namespace, and takes neither spans nor queries",
     }));
-    let loses_volumes = deleted == Deleted::Namespace || spec.deletion_policy != DeletionPolicy::Retain;
-    let loses_bucket = deleted == Deleted::Resource && spec.deletion_policy == DeletionPolicy::DeleteAll;
+    let loses_volumes = deleted == DeletedObject::Namespace || spec.deletion_policy != DeletionPolicy::Retain;
+    let loses_bucket = deleted == DeletedObject::Resource && spec.deletion_policy == DeletionPolicy::DeleteAll;
     if loses_volumes {
         preview.deleted_claims = observed.claims.keys().cloned().collect();
     }

@@ -6,10 +6,10 @@ use super::Effect::{ProtectionEnds, Unjudged};
 use super::{Finding, Preview, Version};
 use crate::cluster::Cluster;
 use crate::names;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::{ClusterView, forecast};
 
-pub(super) fn preview(old: Version<'_>, new: Version<'_>, observed: &Observed) -> Preview {
+pub(super) fn preview(old: Version<'_>, new: Version<'_>, observed: &ObservedCluster) -> Preview {
     let (before, after) = (old.cluster, new.cluster);
     let [earlier, mut forecast] = [old, new].map(|version| {
         forecast::of(&ClusterView::new(

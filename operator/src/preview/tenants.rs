@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::Effect::{AccessEnds, DataDeleted};
 use super::{Finding, Resources, Version, fields};
-use crate::cluster::tenants::{Verdict, namespaced_name};
+use crate::cluster::tenants::{TenantValidation, namespaced_name};
 use crate::cluster::{Cluster, Problem};
 
 fn resources_by_name(resources: &Resources) -> HashMap<String, &TracingTenant> {
@@ -18,7 +18,7 @@ fn resources_by_name(resources: &Resources) -> HashMap<String, &TracingTenant> {
     tenants.map(|tenant| (name(tenant), tenant)).collect()
 }
 
-fn verdicts_by_name(cluster: &Cluster) -> HashMap<String, &Verdict> {
+fn verdicts_by_name(cluster: &Cluster) -> HashMap<String, &TenantValidation> {
     let verdicts = cluster.tenants.verdicts.iter();
     verdicts.map(|verdict| (namespaced_name(verdict), verdict)).collect()
 }

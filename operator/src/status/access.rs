@@ -5,7 +5,7 @@ use crds::cluster::status::AccessStatus;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::apply::Applied;
+use crate::apply::AppliedState;
 use crate::ledger::METRICS;
 use crate::names;
 use crate::plan::{ClusterView, Plan};
@@ -13,7 +13,7 @@ use crate::plan::{ClusterView, Plan};
 /// The time that a written token needs to reach Prometheus: a kubelet refreshes a mounted Secret within about a minute.
 const DELIVERY_TIME: SignedDuration = SignedDuration::from_secs(90);
 
-pub(super) fn update(plan: &Plan<'_>, view: &ClusterView<'_>, applied: &Applied<'_>) -> AccessStatus {
+pub(super) fn update(plan: &Plan<'_>, view: &ClusterView<'_>, applied: &AppliedState<'_>) -> AccessStatus {
     let Plan { cluster, observed, .. } = plan;
     let before = &observed.access;
     if plan.is_idle {
@@ -40,7 +40,7 @@ pub(super) fn update(plan: &Plan<'_>, view: &ClusterView<'_>, applied: &Applied<
 }
 
 /// The time by which Grafana and Prometheus have their tokens; `None` until the objects with them are written.
-fn delivery_end(plan: &Plan<'_>, applied: &Applied<'_>) -> Option<Timestamp> {
+fn delivery_end(plan: &Plan<'_>, applied: &AppliedState<'_>) -> Option<Timestamp> {
     let state = applied.access();
     // All tokens are published in one run. This one stands for them, so that no tenant can delay the others.
     let secret_id = plan.cluster.secret_id(METRICS);

@@ -9,14 +9,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::Conditions;
 use crate::cluster::Cluster;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 const BACKED_UP: &str = "BackedUp";
 
 pub(super) fn update(
     conditions: &mut Conditions<'_>,
     cluster: &Cluster,
-    observed: &Observed,
+    observed: &ObservedCluster,
     before: Option<&BackupStatus>,
 ) -> Option<BackupStatus> {
     let restore = observed.nodes.values().find_map(|node| node.restore.as_ref());

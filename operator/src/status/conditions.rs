@@ -16,12 +16,12 @@ use objects::{grafana_condition, pod_template_condition, prometheus_condition, r
 use raft::raft_conditions;
 
 use super::{erasure, hibernation, remote_clusters, span_metrics, synced};
-use crate::apply::Applied;
+use crate::apply::AppliedState;
 use crate::cluster::secrets::Reference;
 use crate::cluster::{Cluster, Problem};
 use crate::objects::delivery::Delivery;
 use crate::observe::secrets::MissingSecret;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::{ClusterView, Decision, deleted_claims, hibernation_stall};
 
 pub(super) mod access;
@@ -127,7 +127,7 @@ pub(super) fn conditions_of(
     conditions: &mut Conditions<'_>,
     view: &ClusterView<'_>,
     decision: &Decision,
-    applied: &Applied<'_>,
+    applied: &AppliedState<'_>,
 ) -> &'static str {
     let (cluster, observed) = (view.cluster, view.observed);
     if hibernation::is_due(cluster, observed) && hibernation_stall(view).is_none() {
@@ -219,7 +219,7 @@ fn autoscaling_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>
     }
 }
 
-fn secrets_condition(conditions: &mut Conditions<'_>, observed: &Observed) {
+fn secrets_condition(conditions: &mut Conditions<'_>, observed: &ObservedCluster) {
     let missing = &observed.external_state.missing_secrets;
     let Some(first) = missing.first() else { return };
     let reason = if first.exists {
@@ -243,7 +243,7 @@ fn secrets_condition(conditions: &mut Conditions<'_>, observed: &Observed) {
     );
 }
 
-fn redaction_key_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
+fn redaction_key_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &ObservedCluster) {
     if let Some(name) = &cluster.spec.limits.redact_key_secret_name
         && observed.lookups.is_redact_key_missing
     {
@@ -264,7 +264,7 @@ pub(super) fn uses_tenants(cluster: &Cluster) -> bool {
     cluster.spec.auth.mode == AuthMode::Header || !cluster.tenants.verdicts.is_empty()
 }
 
-fn tenants_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
+fn tenants_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &ObservedCluster) {
     let (have, of) = synced(cluster, observed);
     let rejected = cluster
         .tenants

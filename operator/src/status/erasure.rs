@@ -8,10 +8,15 @@ use crds::ConditionType;
 use super::conditions::UNSEEN;
 use super::{Conditions, synced};
 use crate::cluster::Cluster;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 /// Sets the condition for one tenant or, with `None`, for the whole cluster.
-pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed, tenant: Option<&str>) {
+pub(super) fn condition(
+    conditions: &mut Conditions<'_>,
+    cluster: &Cluster,
+    observed: &ObservedCluster,
+    tenant: Option<&str>,
+) {
     let limits = &cluster.settings.limits;
     let erases = |tenant: &str| !limits.erase_rules(tenant).is_empty();
     let any_erases = || !limits.defaults.erase.is_empty() || limits.tenants.keys().any(|tenant| erases(tenant));
@@ -29,7 +34,7 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
     }
 }
 
-fn pending(cluster: &Cluster, observed: &Observed, tenant: Option<&str>) -> Option<(&'static str, String)> {
+fn pending(cluster: &Cluster, observed: &ObservedCluster, tenant: Option<&str>) -> Option<(&'static str, String)> {
     let (have, of) = synced(cluster, observed);
     let of = of.max(observed.nodes.len());
     let reports = observed.nodes.iter();

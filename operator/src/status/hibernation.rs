@@ -5,11 +5,11 @@ use crds::ConditionType;
 use super::Conditions;
 use super::conditions::{paused_condition, uses_tenants};
 use crate::cluster::Cluster;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::Decision;
 
 /// Whether a cluster is hibernated or hibernating.
-pub(super) fn is_due(cluster: &Cluster, observed: &Observed) -> bool {
+pub(super) fn is_due(cluster: &Cluster, observed: &ObservedCluster) -> bool {
     cluster.spec.hibernated && (!cluster.is_paused() || observed.pods.is_empty())
 }
 
@@ -17,7 +17,7 @@ pub(super) fn is_due(cluster: &Cluster, observed: &Observed) -> bool {
 pub(super) fn set_conditions(
     conditions: &mut Conditions<'_>,
     cluster: &Cluster,
-    observed: &Observed,
+    observed: &ObservedCluster,
     decision: &Decision,
 ) -> &'static str {
     let is_hibernated = observed.pods.is_empty() && observed.scanners.pods.is_empty() && decision.action.is_none();

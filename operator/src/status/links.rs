@@ -19,10 +19,10 @@ use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::Objects;
 use crate::objects::delivery::Delivery::{self, Confirmed, Failed, Pending};
-use crate::objects::grafana::inventory::{Coverage, Foreign, Inventory, LOKI, PROMETHEUS, host_of};
+use crate::objects::grafana::inventory::{Coverage, ForeignDatasource, Inventory, LOKI, PROMETHEUS, host_of};
 use crate::objects::grafana::json_data::Series;
 use crate::objects::grafana::{Datasource, Target, Way};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 /// The candidates that a message names.
 const CANDIDATES_MAX: usize = 5;
@@ -59,7 +59,7 @@ const SERVICE_GRAPH: Link = Link {
 pub(super) fn update(
     conditions: &mut Conditions<'_>,
     cluster: &Cluster,
-    observed: &Observed,
+    observed: &ObservedCluster,
     objects: Option<&Objects>,
     before: &[LinkStatus],
 ) -> Vec<LinkStatus> {
@@ -161,7 +161,7 @@ impl Finding<'_> {
 
 struct Judge<'a> {
     cluster: &'a Cluster,
-    observed: &'a Observed,
+    observed: &'a ObservedCluster,
     scraping: &'a Result<(), Delivery>,
     /// The correlations of each TracingTenant, by its id.
     correlations: &'a BTreeMap<&'a str, &'a Correlations>,
@@ -249,7 +249,7 @@ impl<'a> Judge<'a> {
     }
 
     /// The data source that a link names, or why it is not known to be there.
-    fn destination(&self, link: &Link, uid: Option<&str>) -> Result<&'a Foreign, Delivery> {
+    fn destination(&self, link: &Link, uid: Option<&str>) -> Result<&'a ForeignDatasource, Delivery> {
         let Link { field, product, .. } = link;
         if let Coverage::Unseen(reason) = &self.inventory.coverage {
             return Err(Pending(format!("Grafana's data sources are not known: {reason}")));
@@ -288,7 +288,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Whether the series of a data source's spans reach `prometheus`, apart from those of other tenants.
-    fn arrival(&self, source: &Datasource, series: &Series, prometheus: &Foreign) -> Result<(), Delivery> {
+    fn arrival(&self, source: &Datasource, series: &Series, prometheus: &ForeignDatasource) -> Result<(), Delivery> {
         let Self { cluster, .. } = self;
         let tenant = source.tenant.as_deref().unwrap_or(settings::listen::SINGLE_TENANT);
         let settings = &cluster.settings.span_metrics;
@@ -332,7 +332,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Whether `other` links to `source`; an exemplar by the label `label`.
-    fn way_back(&self, source: &Datasource, other: &Foreign, label: Option<&str>) -> Delivery {
+    fn way_back(&self, source: &Datasource, other: &ForeignDatasource, label: Option<&str>) -> Delivery {
         let mut links = other.trace_links.iter();
         let key = label.map_or("derivedFields", |_| "exemplarTraceIdDestinations");
         if links.any(|link| link.datasource_uid == source.uid && label.is_none_or(|label| link.name == label)) {
@@ -347,7 +347,7 @@ impl<'a> Judge<'a> {
     }
 
     /// The obstacle, unless the Prometheus behind a data source is seen to store exemplars.
-    fn exemplar_storage(&self, prometheus: &Foreign) -> Option<Delivery> {
+    fn exemplar_storage(&self, prometheus: &ForeignDatasource) -> Option<Delivery> {
         let namespace = prometheus.host.as_deref().and_then(|host| host.split('.').nth(1));
         let servers = self.observed.external_state.prometheuses.servers.iter();
         let servers = Vec::from_iter(

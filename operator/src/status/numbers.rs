@@ -11,11 +11,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use redaction::{Keys, Redactor};
 
 use crate::admin::{self, StorageView, limits_hash};
-use crate::apply::Applied;
+use crate::apply::AppliedState;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::client_tls::{self, ClientCa};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::{ClusterView, Decision};
 
 /// Rounds up to a power of two from 1 MiB to 64 MiB, and beyond that to a multiple of 64 MiB, so that the status does
@@ -139,7 +139,7 @@ pub(super) fn members(view: &ClusterView<'_>, decision: &Decision, before: &[Mem
         .collect()
 }
 
-pub(super) fn certificates(view: &ClusterView<'_>, applied: &Applied<'_>) -> Vec<CertificateStatus> {
+pub(super) fn certificates(view: &ClusterView<'_>, applied: &AppliedState<'_>) -> Vec<CertificateStatus> {
     let (state, clients) = (applied.certificates(), &view.observed.client_tls);
     // Nobody renews the certificate of a pool that does not run.
     let has_scanners = view.has_scanners();
@@ -164,7 +164,7 @@ pub(super) fn certificates(view: &ClusterView<'_>, applied: &Applied<'_>) -> Vec
         .collect()
 }
 
-pub(super) fn datasources(applied: &Applied<'_>) -> Vec<DatasourceStatus> {
+pub(super) fn datasources(applied: &AppliedState<'_>) -> Vec<DatasourceStatus> {
     applied
         .grafana()
         .iter()
@@ -173,7 +173,7 @@ pub(super) fn datasources(applied: &Applied<'_>) -> Vec<DatasourceStatus> {
         .collect()
 }
 
-pub(super) fn tenants(cluster: &Cluster, observed: &Observed) -> TenantsStatus {
+pub(super) fn tenants(cluster: &Cluster, observed: &ObservedCluster) -> TenantsStatus {
     let verdicts = &cluster.tenants.verdicts;
     let accepted = verdicts.iter().filter(|verdict| verdict.outcome.is_ok()).count();
     let (synced, of) = synced(cluster, observed);
@@ -185,7 +185,7 @@ pub(super) fn tenants(cluster: &Cluster, observed: &Observed) -> TenantsStatus {
 }
 
 /// The number of nodes that have the desired limits, and the desired number of nodes.
-pub fn synced(cluster: &Cluster, observed: &Observed) -> (usize, usize) {
+pub fn synced(cluster: &Cluster, observed: &ObservedCluster) -> (usize, usize) {
     let wanted = limits_hash(&cluster.settings.limits);
     let have = observed
         .nodes

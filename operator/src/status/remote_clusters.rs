@@ -8,17 +8,17 @@ use crds::cluster::status::RemoteClusterStatus;
 
 use super::conditions::Conditions;
 use crate::cluster::{Cluster, remote_clusters};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 const REACHABLE: &str = "Reachable";
 
-pub(super) fn status(cluster: &Cluster, observed: &Observed) -> Vec<RemoteClusterStatus> {
+pub(super) fn status(cluster: &Cluster, observed: &ObservedCluster) -> Vec<RemoteClusterStatus> {
     let entries = remote_clusters::entries(&cluster.spec);
     entries.map(|entry| status_of(entry, observed)).collect()
 }
 
 /// A cluster is reachable only if every node that has probed it says so.
-fn status_of(entry: &RemoteCluster, observed: &Observed) -> RemoteClusterStatus {
+fn status_of(entry: &RemoteCluster, observed: &ObservedCluster) -> RemoteClusterStatus {
     let views = observed.nodes.values().flat_map(|node| &node.remote_clusters);
     let views = Vec::from_iter(views.filter(|view| view.name == entry.name && view.tenant == entry.local_tenant));
     let problem = views.iter().find_map(|view| view.problem.as_ref());
@@ -35,7 +35,7 @@ fn status_of(entry: &RemoteCluster, observed: &Observed) -> RemoteClusterStatus 
     }
 }
 
-pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
+pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &ObservedCluster) {
     let all = status(cluster, observed);
     let failing = Vec::from_iter(all.iter().filter_map(|one| Some((&one.name, one.message.as_ref()?))));
     let (reason, message) = match failing[..] {

@@ -14,7 +14,7 @@ use super::numbers::saturating_i64;
 use crate::admin::ReceiverView;
 use crate::cluster::Cluster;
 use crate::objects::delivery::Delivery;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 pub(super) const TENANT_LABEL_REMEDY: &str = "tenants overwrite each other in a receiver that ignores X-Scope-OrgID, as Prometheus does, \
     so set spec.spanMetrics.tenantLabel: tenant";
@@ -24,7 +24,10 @@ const STEP_SECONDS: i64 = 600;
 const TENANT_STEP: SignedDuration = SignedDuration::from_hours(1);
 
 /// The nodes' reports on one tenant's receivers or, with `None`, on the cluster's own, each with its pod.
-fn receivers<'a>(observed: &'a Observed, tenant: Option<&'a str>) -> impl Iterator<Item = (&'a str, &'a ReceiverView)> {
+fn receivers<'a>(
+    observed: &'a ObservedCluster,
+    tenant: Option<&'a str>,
+) -> impl Iterator<Item = (&'a str, &'a ReceiverView)> {
     let nodes = observed.nodes.iter();
     let all = nodes.flat_map(|(pod, node)| {
         let receivers = node.span_metrics.iter().flat_map(|view| &view.receivers);
@@ -34,7 +37,7 @@ fn receivers<'a>(observed: &'a Observed, tenant: Option<&'a str>) -> impl Iterat
 }
 
 /// Whether one tenant's own receivers or, with `None`, the cluster's have accepted series and report no problem.
-pub(super) fn are_written(observed: &Observed, tenant: Option<&str>) -> Result<(), Delivery> {
+pub(super) fn are_written(observed: &ObservedCluster, tenant: Option<&str>) -> Result<(), Delivery> {
     if let Some(problem) = receivers(observed, tenant).find_map(|(_, receiver)| receiver.problem.as_ref()) {
         let message = format!("a receiver does not take the series: {problem:.300}");
         return Err(Delivery::Failed(message));
@@ -64,7 +67,7 @@ fn lacks_tokens(cluster: &Cluster) -> bool {
 }
 
 /// Sets whether the cluster's receivers accept the metrics; absent if none are generated.
-pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
+pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &ObservedCluster) {
     let settings = &cluster.settings.span_metrics;
     if !settings.is_used() {
         return;
@@ -105,7 +108,12 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
 }
 
 /// The span metrics condition of a tenant with its own receivers.
-pub(super) fn tenant_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed, tenant: &str) {
+pub(super) fn tenant_condition(
+    conditions: &mut Conditions<'_>,
+    cluster: &Cluster,
+    observed: &ObservedCluster,
+    tenant: &str,
+) {
     if let Some(why) = cluster.span_metrics.refused.get(tenant) {
         return conditions.set(
             ConditionType::SpanMetricsWritten,
@@ -142,7 +150,7 @@ pub(super) fn tenant_condition(conditions: &mut Conditions<'_>, cluster: &Cluste
 }
 
 /// The cluster's span metrics status, summed over all nodes.
-pub(super) fn status(cluster: &Cluster, observed: &Observed) -> Option<SpanMetricsStatus> {
+pub(super) fn status(cluster: &Cluster, observed: &ObservedCluster) -> Option<SpanMetricsStatus> {
     if !cluster.settings.span_metrics.is_used() {
         return None;
     }
@@ -160,7 +168,7 @@ pub(super) fn status(cluster: &Cluster, observed: &Observed) -> Option<SpanMetri
 
 /// A tenant's span metrics status; `None` if no node reports it. `before` is the previous status.
 pub(super) fn tenant_status(
-    observed: &Observed,
+    observed: &ObservedCluster,
     tenant: &str,
     before: Option<&SpanMetricsStatus>,
 ) -> Option<SpanMetricsStatus> {

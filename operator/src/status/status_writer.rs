@@ -15,7 +15,7 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::json;
 
 use crate::api::{add_nulls, patch_params, post_params, publish_event};
-use crate::apply::{Applied, tenant_finalizer};
+use crate::apply::{AppliedState, tenant_finalizer};
 use crate::context::Context;
 use crate::plan::Plan;
 use crate::refusal::tolerate;
@@ -120,7 +120,7 @@ pub(crate) async fn record_outcome(
 pub(crate) async fn write_tenant_statuses(
     context: &Context,
     plan: &Plan<'_>,
-    applied: &Applied<'_>,
+    applied: &AppliedState<'_>,
     state: ClusterState,
 ) -> Result<(), kube::Error> {
     // Includes tenants without a verdict, which are being deleted with their spans retained.
@@ -140,7 +140,7 @@ pub(crate) async fn write_tenant_statuses(
 async fn update_tenant(
     context: &Context,
     plan: &Plan<'_>,
-    applied: &Applied<'_>,
+    applied: &AppliedState<'_>,
     tenant: &TracingTenant,
     state: ClusterState,
 ) -> Result<(), kube::Error> {

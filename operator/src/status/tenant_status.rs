@@ -9,18 +9,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 
 use crate::admin::limits_hash;
-use crate::apply::{Applied, datasources};
-use crate::cluster::tenants::{self, Rejection, Verdict};
+use crate::apply::{AppliedState, datasources};
+use crate::cluster::tenants::{self, Rejection, TenantValidation};
 use crate::cluster::{Cluster, privacy};
 use crate::ledger::{READ, WRITE};
 use crate::names;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::access::AccessState;
 use crate::status::conditions::{access, retention, writes};
 use crate::status::{Conditions, erasure, rollouts, span_metrics, synced, usage};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
-fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
+fn tokens(verdict: &TenantValidation, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
     if cluster.awaits_tenancy() {
         let message = format!(
             "the nodes of TracingCluster {} have one tenant until their restart",
@@ -143,7 +143,7 @@ const UNAVAILABLE: &str = "ClusterUnavailable";
 const HIBERNATED: &str = "ClusterHibernated";
 
 /// The reason and message of `Ready` while the cluster accepts no spans. The nodes' own messages may name another tenant.
-fn unavailability(cluster: &Cluster, observed: &Observed) -> (&'static str, String) {
+fn unavailability(cluster: &Cluster, observed: &ObservedCluster) -> (&'static str, String) {
     let refusal = observed
         .nodes
         .values()
@@ -182,7 +182,7 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
-    pub fn new(cluster: &Cluster, observed: &Observed, status: &TracingClusterStatus) -> Self {
+    pub fn new(cluster: &Cluster, observed: &ObservedCluster, status: &TracingClusterStatus) -> Self {
         let wanted = limits_hash(&cluster.settings.limits);
         let is_synced = |pod: &String| observed.nodes.get(pod).and_then(|node| node.limits.as_ref()) == Some(&wanted);
         let (synced_nodes, _) = synced(cluster, observed);
@@ -203,10 +203,10 @@ impl ClusterState {
 /// The status of one tenant after a reconciliation.
 pub fn of_tenant(
     tenant: &TracingTenant,
-    verdict: &Verdict,
+    verdict: &TenantValidation,
     cluster: &Cluster,
-    observed: &Observed,
-    applied: &Applied<'_>,
+    observed: &ObservedCluster,
+    applied: &AppliedState<'_>,
     state: ClusterState,
 ) -> TracingTenantStatus {
     let before = tenant.status.clone().unwrap_or_default();

@@ -17,7 +17,7 @@ use super::status_writer::publish;
 use super::{Conditions, has_changed};
 use crate::api::patch_params;
 use crate::context::Context;
-use crate::parsed::{Parsed, StandIn};
+use crate::parsed::{ParsedResource, StandIn};
 use crate::refusal::tolerate;
 
 const REASON: &str = "Unreadable";
@@ -57,7 +57,7 @@ where
     status["conditions"] = json!(conditions);
     status["observedGeneration"] = json!(generation);
     let patch = json!({"metadata": {"resourceVersion": stand_in.resource_version()}, "status": status});
-    let api = Api::<Parsed<K>>::namespaced(context.client.clone(), &stand_in.namespace().unwrap_or_default());
+    let api = Api::<ParsedResource<K>>::namespaced(context.client.clone(), &stand_in.namespace().unwrap_or_default());
     let patched = api
         .patch_status(&stand_in.name_any(), &patch_params(), &Patch::Merge(&patch))
         .await;

@@ -15,12 +15,12 @@ use super::Conditions;
 use super::conditions::UNSEEN;
 use super::numbers::saturating_i64;
 use crate::cluster::Cluster;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 const DAY_SECONDS: f64 = 86_400.0;
 
 /// The newest report; a deposed leader may still send an older one.
-fn report(observed: &Observed) -> Option<&Report> {
+fn report(observed: &ObservedCluster) -> Option<&Report> {
     let reports = observed.nodes.values().filter_map(|node| node.usage.as_ref());
     reports.max_by_key(|report| report.now_unix_ms)
 }
@@ -78,7 +78,7 @@ fn figures(totals: &Totals, sampling: Option<Sampling>, former: &Usage) -> Usage
 /// `former` usage stays.
 pub(super) fn update(
     conditions: &mut Conditions<'_>,
-    (cluster, observed): (&Cluster, &Observed),
+    (cluster, observed): (&Cluster, &ObservedCluster),
     tenant: Option<&str>,
     former: Option<&Usage>,
 ) -> Option<Usage> {

@@ -13,7 +13,7 @@ use vivace_operator::cluster::tenants::Rejection;
 use vivace_operator::ledger::{Ledger, grants};
 use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
 use vivace_operator::observe::service_accounts::ServiceAccountIssuer;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::access;
 use vivace_operator::plan::jwt::{AccessProblem, AccessProblems};
 use vivace_operator::token::Token;
@@ -240,7 +240,7 @@ spec: {{clusterRef: {{name: main, namespace: tracing}}}}"
 #[test]
 fn existing_spans_are_given_to_a_tenant_only_by_adoption() {
     let (_, _, mut observed) = converged();
-    let refusal = |auth: &str, tenant: &str, observed: &Observed| {
+    let refusal = |auth: &str, tenant: &str, observed: &ObservedCluster| {
         let text = format!(
             "{CLUSTER}  auth: {{mode: Header, {auth}}}
 ---
@@ -264,7 +264,7 @@ spec:
         );
         outcome.err().map(|(rejection, _)| *rejection)
     };
-    let name = |observed: &mut Observed, tenants: Option<BTreeMap<String, TenantUse>>| {
+    let name = |observed: &mut ObservedCluster, tenants: Option<BTreeMap<String, TenantUse>>| {
         for node in observed.nodes.values_mut() {
             node.view.as_mut().unwrap().tenants.clone_from(&tenants);
         }

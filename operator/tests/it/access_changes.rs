@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use serde_json::{Value, json};
 use vivace_operator::admin::AccessView;
 use vivace_operator::apply::apply;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::observe::{self, observe};
 use vivace_operator::plan::plan;
 use vivace_operator::status::after_apply;
@@ -23,7 +23,7 @@ use crate::stack::{CLUSTER, SOURCES, add_tenant, file, install, tenant_path};
 /// The operator on the fake API server, with three simulated nodes that load their settings after each run.
 struct Running {
     kubernetes: Kubernetes,
-    nodes: Observed,
+    nodes: ObservedCluster,
     /// Whether the pods keep their template, as while a restart waits for its window.
     is_restart_held: bool,
 }
@@ -61,7 +61,7 @@ impl Running {
         let context = self.kubernetes.context();
         let resource: TracingCluster = serde_json::from_value(self.kubernetes.get(CLUSTER).unwrap()).unwrap();
         let read = Box::pin(observe(context, &resource, self.nodes.now)).await.unwrap();
-        let mut observed = Observed {
+        let mut observed = ObservedCluster {
             lookups: read.lookups,
             token_secrets: read.token_secrets,
             certificate_secrets: read.certificate_secrets,

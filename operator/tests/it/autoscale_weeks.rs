@@ -13,7 +13,7 @@ use jiff::SignedDuration;
 use vivace_operator::admin::Signals;
 use vivace_operator::cluster::{Cluster, Lookups};
 use vivace_operator::names;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::{Decision, applied_pods, decide};
 use vivace_operator::validate::validate;
 
@@ -108,7 +108,7 @@ impl Model {
     }
 
     /// Gives each node that answers its share of the load, with noise of up to 10 % on its CPU.
-    fn report(&self, observed: &mut Observed, demand: &Demand, rng: &mut Rng) {
+    fn report(&self, observed: &mut ObservedCluster, demand: &Demand, rng: &mut Rng) {
         let nodes = u32::try_from(observed.nodes.len()).unwrap().max(1);
         let usage = self.usage(nodes, demand);
         let share = |sum: f64| sum / f64::from(nodes);
@@ -132,7 +132,7 @@ impl Model {
 }
 
 /// Applies the StatefulSets, and then the planner's decision.
-fn reconcile(fake: &mut FakeCluster, cluster: &Cluster, observed: &Observed, template: &str) {
+fn reconcile(fake: &mut FakeCluster, cluster: &Cluster, observed: &ObservedCluster, template: &str) {
     let began = fake.clone_without_log();
     let mut hashes = BTreeMap::new();
     for group in &cluster.groups {

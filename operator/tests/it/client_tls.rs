@@ -19,7 +19,7 @@ use vivace_operator::names;
 use vivace_operator::objects::client_tls::ClientCa;
 use vivace_operator::objects::{DiscoveredKinds, Objects, build};
 use vivace_operator::observe::client_tls;
-use vivace_operator::observe::state::{Observed, must_defer_client_tls};
+use vivace_operator::observe::state::{ObservedCluster, must_defer_client_tls};
 use vivace_operator::plan::access;
 use vivace_operator::plan::client_certificates::renewal;
 use vivace_operator::token::Token;
@@ -59,7 +59,7 @@ fn trusts(bundle: &str, presented: &str, name: &str, now: Timestamp) -> bool {
 async fn maintain_certificates(
     client: &Client,
     cluster: &Cluster,
-    observed: &mut Observed,
+    observed: &mut ObservedCluster,
 ) -> Result<(), Box<dyn Error>> {
     loop {
         *observed.client_tls_secrets = client_tls::read(client, cluster.locator()).await?;

@@ -3,18 +3,18 @@
 use crds::cluster::status::OperationKind;
 use vivace_operator::admin::{MemberState, RingView, Role};
 use vivace_operator::objects::Evictions;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::disruption_budget::evictions;
 use vivace_operator::plan::{ClusterView, PlannedAction, decide};
 
 use crate::sim::converged;
 
-fn ring(observed: &mut Observed) -> &mut RingView {
+fn ring(observed: &mut ObservedCluster) -> &mut RingView {
     let mut views = observed.nodes.values_mut().filter_map(|node| node.view.as_mut());
     views.find(|view| view.has_quorum).unwrap()
 }
 
-fn delete_claims(observed: &mut Observed) {
+fn delete_claims(observed: &mut ObservedCluster) {
     observed
         .claims
         .values_mut()
@@ -24,14 +24,14 @@ fn delete_claims(observed: &mut Observed) {
 #[test]
 fn ready_pods_are_not_evicted_while_a_vote_or_a_copy_is_missing() {
     let (cluster, hashes, healthy) = converged();
-    let after = |fault: fn(&mut Observed)| {
+    let after = |fault: fn(&mut ObservedCluster)| {
         let mut observed = healthy.clone();
         fault(&mut observed);
         let decision = decide(&cluster, &observed, &hashes);
         evictions(&ClusterView::new(&cluster, &observed, &hashes), &decision)
     };
     assert_eq!(after(|_| ()), Evictions::OneAtATime);
-    let faults: [fn(&mut Observed); 8] = [
+    let faults: [fn(&mut ObservedCluster); 8] = [
         |observed| ring(observed).members[1].reachable = false,
         |observed| ring(observed).members[1].shards_behind = 1,
         |observed| ring(observed).members[1].state = MemberState::Lost,

@@ -6,7 +6,7 @@ use serde_json::json;
 use vivace_operator::admin::Command;
 use vivace_operator::admin::feature_level::{NEWEST, OLDEST_PEER};
 use vivace_operator::names;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::{Decision, PlannedAction, decide};
 
 use crate::kubernetes::Kubernetes;
@@ -18,7 +18,7 @@ use crate::stack::install;
 const NEXT: u32 = NEWEST + 1;
 
 /// Makes every node support `supported`, with `enabled` switched on in the ring.
-fn set_levels(observed: &mut Observed, supported: u32, enabled: u32) {
+fn set_levels(observed: &mut ObservedCluster, supported: u32, enabled: u32) {
     for node in observed.nodes.values_mut() {
         node.formats = supported;
         node.view.as_mut().unwrap().format = enabled;

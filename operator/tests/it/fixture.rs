@@ -9,10 +9,10 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use vivace_operator::apply::apply;
 use vivace_operator::cluster::Cluster;
-use vivace_operator::cluster::tenants::Verdict;
+use vivace_operator::cluster::tenants::TenantValidation;
 use vivace_operator::objects::{ObjectInputs, Objects, build};
 use vivace_operator::observe::certificates::CertificateState;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::access::AccessPlan;
 use vivace_operator::plan::certificates::CertificateRenewal;
 use vivace_operator::plan::{Plan, decide};
@@ -27,7 +27,7 @@ use crate::sim::converged;
 pub(crate) struct Operator {
     pub(crate) cluster: Cluster,
     pub(crate) hashes: BTreeMap<String, String>,
-    pub(crate) observed: Observed,
+    pub(crate) observed: ObservedCluster,
     /// The resource as the API server stores it.
     resource: TracingCluster,
     /// One of the cluster's tenants, as the API server stores it.
@@ -42,7 +42,9 @@ impl Operator {
         Box::pin(Self::of(converged())).await
     }
 
-    pub(crate) async fn of((cluster, hashes, mut observed): (Cluster, BTreeMap<String, String>, Observed)) -> Self {
+    pub(crate) async fn of(
+        (cluster, hashes, mut observed): (Cluster, BTreeMap<String, String>, ObservedCluster),
+    ) -> Self {
         observed.certificates = CertificateState {
             ca_not_after: Some("2031-11-22T00:00:00.123456789Z".parse().unwrap()),
             leaf_not_after: Some("2027-02-22T00:00:00.5Z".parse().unwrap()),
@@ -155,8 +157,8 @@ pub(crate) fn check_condition(condition: &Condition) {
 }
 
 /// The verdict of an accepted tenant.
-fn verdict() -> Verdict {
-    Verdict {
+fn verdict() -> TenantValidation {
+    TenantValidation {
         grants: Vec::new(),
         has_views: false,
         privacy_problem: None,

@@ -144,7 +144,7 @@ async fn only_the_conflicting_field_is_held_back_and_reported() {
 
 #[test]
 fn a_renewed_token_arrives_while_a_field_is_held_back() {
-    use vivace_operator::objects::grafana::inventory::{Foreign, LabelledObject};
+    use vivace_operator::objects::grafana::inventory::{ForeignDatasource, LabelledObject};
     let mut input = input(
         "# pods=1 sidecar=yes\n{apiVersion: tracing.vivace.dev/v1alpha1, kind: TracingCluster, metadata: {name: main, namespace: a, \
          uid: u}, spec: {size: demo, storage: {type: Filesystem}, auth: {access: {mode: Required}}, grafana: {datasource: {name: \
@@ -154,7 +154,7 @@ fn a_renewed_token_arrives_while_a_field_is_held_back() {
         namespace: "a".to_owned(),
         label_value: "1".to_owned(),
         is_secret: false,
-        sources: Foreign::in_file(&json!({"datasources": others()}).to_string()),
+        sources: ForeignDatasource::in_file(&json!({"datasources": others()}).to_string()),
     });
     let token = vivace_operator::token::Token::random();
     input.given.tokens.insert("a/trc-main-read".to_owned(), token.clone());

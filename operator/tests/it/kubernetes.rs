@@ -17,7 +17,7 @@ use vivace_operator::api;
 use vivace_operator::cluster::Environment;
 use vivace_operator::context::{Context, Counters};
 use vivace_operator::controller::reconcile;
-use vivace_operator::parsed::Parsed;
+use vivace_operator::parsed::ParsedResource;
 
 use crate::objects::environment;
 
@@ -410,7 +410,7 @@ impl Kubernetes {
         let path = format!("tracing.vivace.dev/v1alpha1/{namespace}/tracingclusters/{name}");
         for _ in 0..times {
             let Some(resource) = self.get(&path) else { return };
-            let Parsed::<TracingCluster> { resource, .. } = serde_json::from_value(resource).unwrap();
+            let ParsedResource::<TracingCluster> { resource, .. } = serde_json::from_value(resource).unwrap();
             // A failed run is retried, as in a real cluster.
             let run = Box::pin(reconcile(Arc::new(resource), Arc::clone(&self.context)));
             if let Err(error) = run.await {

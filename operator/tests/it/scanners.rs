@@ -12,7 +12,7 @@ use vivace_operator::apply::ca;
 use vivace_operator::cluster::Lookups;
 use vivace_operator::names;
 use vivace_operator::objects::DiscoveredKinds;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::certificates::CertificateStep;
 use vivace_operator::preview::{Resources, preview};
 use vivace_operator::validate::validate;
@@ -506,7 +506,7 @@ fn the_preview_names_each_change_of_the_pool() {
             vec!["all are replaced, after the nodes"],
         ),
     ] {
-        let found = preview(&resources(&before), &resources(&after), &Observed::default()).unwrap();
+        let found = preview(&resources(&before), &resources(&after), &ObservedCluster::default()).unwrap();
         assert_eq!(found.scanners, changes, "{after}");
         assert_eq!(found.is_destructive(), after["hibernated"] == true, "{after}");
     }

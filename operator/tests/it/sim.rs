@@ -25,7 +25,7 @@ use vivace_operator::admin::MemberState;
 use vivace_operator::cluster::{Cluster, Lookups};
 use vivace_operator::names;
 use vivace_operator::objects::ClaimTemplate;
-use vivace_operator::observe::state::{Observed, SavedState};
+use vivace_operator::observe::state::{ObservedCluster, SavedState};
 use vivace_operator::plan::{Decision, PlannedAction, applied_pods, approved_rebuild, decide};
 use vivace_operator::validate::validate;
 
@@ -130,7 +130,7 @@ impl DesiredState {
 #[derive(Default)]
 struct Operator {
     /// A stale observation that the operator may still act on.
-    cached: Option<(u64, Observed, FakeCluster)>,
+    cached: Option<(u64, ObservedCluster, FakeCluster)>,
 }
 
 struct Run {
@@ -196,7 +196,7 @@ impl Run {
     }
 
     /// An operator's observation: current, or stale for a while.
-    fn observe(&mut self, operator: usize) -> (u64, Observed, FakeCluster) {
+    fn observe(&mut self, operator: usize) -> (u64, ObservedCluster, FakeCluster) {
         if let Some((version, observed, began)) = self.operators[operator].cached.clone()
             && self.faults
             && self.rng.one_in(3)
@@ -233,7 +233,7 @@ impl Run {
         observation
     }
 
-    fn with_seeded_bug(&self, mut observed: Observed) -> Observed {
+    fn with_seeded_bug(&self, mut observed: ObservedCluster) -> ObservedCluster {
         match self.bug {
             Some(SeededBug::NoLock) => observed.saved.operation = Default::default(),
             Some(SeededBug::DrainedAtOnce) => {
@@ -551,19 +551,19 @@ impl Run {
 }
 
 /// A settled cluster of three or more nodes: desired state, template hashes, and observed state.
-pub(crate) fn converged() -> (Cluster, BTreeMap<String, String>, Observed) {
+pub(crate) fn converged() -> (Cluster, BTreeMap<String, String>, ObservedCluster) {
     outcome(Run::new(1, None))
 }
 
 /// Like [`converged`], for a cluster without zones.
-pub(crate) fn converged_pool(replicas: u32) -> (Cluster, BTreeMap<String, String>, Observed) {
+pub(crate) fn converged_pool(replicas: u32) -> (Cluster, BTreeMap<String, String>, ObservedCluster) {
     let mut run = Run::new(1, None);
     run.desired.zones = 0;
     run.desired.replicas = replicas;
     outcome(run)
 }
 
-fn outcome(mut run: Run) -> (Cluster, BTreeMap<String, String>, Observed) {
+fn outcome(mut run: Run) -> (Cluster, BTreeMap<String, String>, ObservedCluster) {
     run.converge();
     let cluster = run.desired.cluster();
     let hashes = run.desired.hashes(&cluster);

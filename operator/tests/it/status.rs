@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use vivace_operator::admin::{ErasureView, ReceiverView, SpanMetricsView, StorageProblem, StorageView, limits_hash};
 use vivace_operator::names;
 use vivace_operator::objects::DiscoveredKinds;
-use vivace_operator::observe::state::Pending;
+use vivace_operator::observe::state::MissingVolumeReason;
 use vivace_operator::plan::decide;
 use vivace_operator::status::by_type;
 
@@ -363,7 +363,9 @@ async fn a_refused_pod_is_reported_before_its_claim() {
     operator.observed.pods.remove(&name);
     let claim = operator.observed.claims.get_mut(&names::claim(&name)).unwrap();
     claim.has_volume = false;
-    claim.pending = Some(Pending::Provisioner("no persistent volumes available".to_owned()));
+    claim.pending = Some(MissingVolumeReason::Provisioner(
+        "no persistent volumes available".to_owned(),
+    ));
     operator.reconcile().await;
     let message = &operator.condition("Ready").message;
     assert!(message.contains("no persistent volumes"), "{message}");

@@ -9,7 +9,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use vivace_operator::orphans;
-use vivace_operator::parsed::{Parsed, StandIn};
+use vivace_operator::parsed::{ParsedResource, StandIn};
 
 use crate::kubernetes::Kubernetes;
 use crate::objects::ADMISSIONS;
@@ -65,7 +65,7 @@ impl Generator {
     fn error_of<K: StandIn + Resource>(&mut self, schema: &Value) -> Option<String> {
         let mut object = self.object(schema);
         object["metadata"] = json!({"name": "drawn"});
-        let parsed: Parsed<K> = serde_json::from_value(object).unwrap();
+        let parsed: ParsedResource<K> = serde_json::from_value(object).unwrap();
         assert_eq!(parsed.name_any(), "drawn");
         parsed.error
     }

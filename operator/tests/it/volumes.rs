@@ -7,7 +7,7 @@ use serde_json::json;
 use vivace_operator::admin::Volume;
 use vivace_operator::apply::apply;
 use vivace_operator::objects::build;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::growth::{self, Growth};
 use vivace_operator::plan::{PlannedAction, decide, plan};
 use vivace_operator::token::Token;
@@ -114,7 +114,7 @@ fn the_wal_quota_follows_the_existing_volume() {
 const GIB: u64 = 1 << 30;
 
 /// Gives the first pod's claim and file system these sizes in GiB, and the other nodes empty volumes. Returns the claim's name.
-fn fill(observed: &mut Observed, [requested, capacity, total, used]: [u64; 4]) -> String {
+fn fill(observed: &mut ObservedCluster, [requested, capacity, total, used]: [u64; 4]) -> String {
     for (number, node) in observed.nodes.values_mut().enumerate() {
         let volume = Volume {
             used_bytes: if number == 0 { used * GIB } else { 0 },

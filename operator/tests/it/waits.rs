@@ -7,14 +7,14 @@ use jiff::SignedDuration;
 use vivace_operator::admin::{MemberState, Shard};
 use vivace_operator::names;
 use vivace_operator::observe::room::Room;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::{PlannedAction, decide};
 
 use crate::fixture::Operator;
 use crate::sim::converged;
 
 /// The machine of a node that does not lead stops answering; its Node stays. Returns the node's pod.
-fn silence_a_machine(observed: &mut Observed) -> String {
+fn silence_a_machine(observed: &mut ObservedCluster) -> String {
     let mut followers = observed
         .nodes
         .iter()
@@ -56,7 +56,7 @@ fn a_silent_machine_is_reported_at_the_deadline_and_replaced_only_on_request() {
 
     cluster.annotations.insert(names::FORCE_REMOVE.to_owned(), pod.clone());
     observed.saved = decide(&cluster, &observed, &hashes).saved;
-    let next = |observed: &Observed| decide(&cluster, observed, &hashes).action.unwrap();
+    let next = |observed: &ObservedCluster| decide(&cluster, observed, &hashes).action.unwrap();
     assert!(matches!(next(&observed), PlannedAction::DeleteClaim { .. }));
     observed.claims.get_mut(&names::claim(&pod)).unwrap().is_terminating = true;
     observed.pods.get_mut(&pod).unwrap().is_terminating = true;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use vivace_e2e::ledger::Verdict;
+use vivace_e2e::ledger::LedgerViolations;
 use vivace_e2e::process::{Node, Process, Scratch, free_addr};
 
 use super::SETTLE_SECONDS;
@@ -321,7 +321,7 @@ impl Cluster {
     }
 
     /// Reads all spans of the load through one node.
-    pub(super) async fn read_once(&self, load: &Load, when: &str) -> Verdict {
+    pub(super) async fn read_once(&self, load: &Load, when: &str) -> LedgerViolations {
         let (_, node) = self.running().next().unwrap();
         let last = std::sync::Mutex::new("no response".to_owned());
         let reading = async {
@@ -346,7 +346,7 @@ impl Cluster {
     /// Asserts that every running node returns all acknowledged spans.
     pub(super) async fn assert_everything(&self, load: &Load, when: &str) {
         for (number, node) in self.running() {
-            let mut verdict = Ok(Verdict::default());
+            let mut verdict = Ok(LedgerViolations::default());
             // Responses may be partial for a short time during an election.
             for _ in 0..3 {
                 verdict = read_everything(node, &load.ledger, TENANT).await;

@@ -31,7 +31,7 @@ fn settings(prometheus: &Prometheus, dimensions: &[&str]) -> Value {
 }
 
 /// The spans sent, for comparison with the counts in Prometheus.
-struct Tally {
+struct SentSpans {
     prometheus: Prometheus,
     acknowledged: usize,
     /// Spans with an unknown outcome, which may be stored.
@@ -42,7 +42,7 @@ struct Tally {
     stored_twice: usize,
 }
 
-impl Tally {
+impl SentSpans {
     async fn counted(&self) -> usize {
         self.prometheus.growth(CALLS).await as usize
     }
@@ -93,7 +93,7 @@ async fn span_metrics_count_every_span_once_across_restarts_and_moves() {
     let prometheus = Prometheus::start(Tool::PackagedPrometheus, &cluster.scratch).await;
     cluster.span_metrics = settings(&prometheus, &[]);
     cluster.sections = vec![("shards", json!({"count": 4, "follow_nodes": false}))];
-    let mut tally = Tally {
+    let mut tally = SentSpans {
         prometheus,
         acknowledged: 0,
         in_doubt: 0,

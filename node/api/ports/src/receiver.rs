@@ -29,7 +29,7 @@ use std::sync::atomic::Ordering;
 use ::sampling::request::RequestRates;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use compat::Converted;
+use compat::ConvertedRequest;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use model::{Clock, TenantId};
@@ -45,7 +45,7 @@ use backend::ingest::{Ingest, IngestOutcome, is_tenant_limit};
 use context::NodeContext;
 use context::redactors::Redactors;
 use context::sampler::Sampler;
-use net::Received;
+use net::LingeringBody;
 use net::admission::{InFlight, Permit, RateLimiter};
 use net::body::{BodyLimits, collect};
 use net::client_identity::Client;
@@ -189,10 +189,10 @@ impl Receiver {
         &self,
         transport: &'static str,
         sender: &Sender,
-        converted: Converted,
+        converted: ConvertedRequest,
         permit: &mut Permit,
     ) -> Result<IngestOutcome, ApiError> {
-        let Converted { request, cut, skipped } = converted;
+        let ConvertedRequest { request, cut, skipped } = converted;
         permit
             .grow(request.len())
             .inspect_err(|refusal| self.count_shed(refusal))?;
@@ -269,7 +269,7 @@ impl Receiver {
     }
 
     /// Reads a request's body under `permit`.
-    pub(crate) async fn read_body(&self, body: Received, permit: &mut Permit) -> Result<Bytes, ApiError> {
+    pub(crate) async fn read_body(&self, body: LingeringBody, permit: &mut Permit) -> Result<Bytes, ApiError> {
         let body = collect(body, &self.body_limits, permit).await;
         body.inspect_err(|refusal| self.count_shed(refusal))
     }

@@ -149,7 +149,7 @@ impl LocalCluster {
         let answer = self.querier.trace_by_id(query).await?;
         Ok(Reply {
             trace: answer.trace,
-            is_cut: answer.is_cut,
+            is_truncated: answer.is_truncated,
             is_picked: answer.is_picked,
             needs_whole_traces,
             stats: answer.stats,
@@ -301,7 +301,7 @@ impl LocalCluster {
         let answer = self.querier.tags(query, None).await?;
         Ok(Reply {
             names: answer.scopes,
-            is_cut: answer.is_cut,
+            is_truncated: answer.is_truncated,
             stats: answer.stats,
             ..Reply::default()
         })
@@ -327,7 +327,7 @@ impl LocalCluster {
         });
         Ok(Reply {
             values: values.collect(),
-            is_cut: answer.is_cut,
+            is_truncated: answer.is_truncated,
             stats: answer.stats,
             ..Reply::default()
         })

@@ -17,7 +17,7 @@ pub struct Reply {
     pub(crate) origin: u128,
     pub stats: ScanStats,
     /// Whether a limit has left out spans of the trace, names or values.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
     /// Whether the question's filter has left out spans of the trace.
     pub(crate) is_picked: bool,
     /// Whether the parts of its traces in other clusters could change the result.

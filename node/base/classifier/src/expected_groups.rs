@@ -10,7 +10,7 @@ use crate::origins::{Outcome, Reason, attribute_errors};
 use crate::rule_table::{RuleSet, members};
 use crate::span::Span;
 use crate::span_texts::{SpanTexts, TextPass};
-use crate::verdict::{Peer, Role, Verdict};
+use crate::verdict::{Peer, Role, SpanClassification};
 
 impl Classifier {
     /// Marks the spans of those groups as expected, and the spans that only pass their errors on.
@@ -49,7 +49,7 @@ impl Classifier {
     fn expecting_rules(
         &self,
         spans: &[Span],
-        verdicts: &[Verdict],
+        verdicts: &[SpanClassification],
         wanted: &[usize],
         texts: &SpanTexts<7>,
         version: GroupingVersion,
@@ -103,7 +103,7 @@ impl Classifier {
     }
 
     /// The span's group for a reader who sees its callee, and for one who does not.
-    fn group_ids(&self, span: &Span, verdict: &Verdict, error: &str, tells_reason: bool) -> [u64; 2] {
+    fn group_ids(&self, span: &Span, verdict: &SpanClassification, error: &str, tells_reason: bool) -> [u64; 2] {
         let service = &self.services()[span.service as usize];
         let mut namespaces = service.iter().skip(1).take(2).flatten();
         let name = self.text(span.name.text);

@@ -51,10 +51,10 @@ pub use attributes::{Attribute, Extent, Facts, Source, value_at};
 pub use reading::Pass;
 pub use rule::{Conditions, Effects, PeerType, Rule, RuleRole, RuleText};
 pub use rules::{Overrides, Rules, RulesId, TenantRules};
-pub use ruling::Ruled;
+pub use ruling::RulingFacts;
 pub use span::{CLIENT, CONSUMER, ERROR, INTERNAL, Library, NO_PARENT, Name, PRODUCER, SERVER, Span};
 pub use span_texts::{SpanTexts, TextPass};
-pub use verdict::{Basis, Call, Entry, Failure, Peer, Role, Verdict, Witness, peer_label};
+pub use verdict::{Basis, Call, Entry, Failure, Peer, Role, SpanClassification, Witness, peer_label};
 
 use rule_table::RuleSet;
 use ruling::{Rulings, set_at};
@@ -171,7 +171,7 @@ impl Classifier {
 
     /// A verdict for each span of some traces, after [`Classifier::read`]. Parents precede their children, and siblings ascend by
     /// start and id.
-    pub fn classify(&self, spans: &[Span]) -> Vec<Verdict> {
+    pub fn classify(&self, spans: &[Span]) -> Vec<SpanClassification> {
         let mut trees = Trees::new(spans, self);
         trees.find_requests();
         trees.excuse_expected_errors();

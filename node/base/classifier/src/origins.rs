@@ -6,25 +6,25 @@
 //!
 //! Invariant: an error that spans of one service pass on has one origin.
 
-use crate::verdict::{Failure, Role, Verdict, Witness};
+use crate::verdict::{Failure, Role, SpanClassification, Witness};
 
 /// A span of a trace in which parents precede their children, and siblings ascend by start.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Outcome {
     pub parent: Option<u32>,
     pub has_local_parent: bool,
-    /// This and the next three are those of its [`crate::Verdict`].
+    /// This and the next three are those of its [`crate::SpanClassification`].
     pub role: Role,
     pub failure: Option<Failure>,
     pub outer_layer: Option<u32>,
     pub witness: Option<Witness>,
-    /// `None` unless the span [may tell an error](Verdict::may_tell_error), and its texts give a [`Reason`].
+    /// `None` unless the span [may tell an error](SpanClassification::may_tell_error), and its texts give a [`Reason`].
     pub reason: Option<Reason>,
 }
 
 impl Outcome {
     /// Without its parent and its reason.
-    pub fn of(verdict: &Verdict) -> Self {
+    pub fn of(verdict: &SpanClassification) -> Self {
         let of_error = Self {
             role: verdict.role,
             failure: verdict.failure,

@@ -7,11 +7,11 @@ use crate::Classifier;
 use crate::rule::{Effects, PeerType, RuleRole, RuleText};
 use crate::rule_table::{RuleSet, members};
 use crate::span::{Name, Span};
-use crate::verdict::Verdict;
+use crate::verdict::SpanClassification;
 
 /// The part of a ruling that the general rules read.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Ruled {
+pub struct RulingFacts {
     /// An index into [`Rulings::all`]; 0 if no rule matches.
     pub(crate) ruling: u32,
     pub(crate) role: Option<RuleRole>,
@@ -26,7 +26,7 @@ pub struct Ruled {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ruling {
-    ruled: Ruled,
+    ruled: RulingFacts,
     /// The rules that have an effect.
     deciding: RuleSet,
     /// The tenant's rule says whether the span is a health check.
@@ -129,14 +129,14 @@ impl Classifier {
             first_with(|effects| effects.operation.is_some()).and_then(|rule| effects_of(rule).operation.as_ref());
         let peer = first_with(|effects| effects.peer.is_some()).and_then(|rule| effects_of(rule).peer.as_ref());
         let number = self.rulings.all.len() as u32;
-        let ruled = Ruled {
+        let ruled = RulingFacts {
             ruling: number,
             role,
             failed: first_with(|effects| effects.failed.is_some()).and_then(|rule| effects_of(rule).failed),
             peer_type: first_with(|effects| effects.peer_type.is_some()).and_then(|rule| effects_of(rule).peer_type),
             records_escape_twice: first_with(|effects| effects.records_escape_twice).is_some(),
             may_fail: members(matching).any(|rule| effects_of(rule).failed == Some(true)),
-            ..Ruled::default()
+            ..RulingFacts::default()
         };
         let key_of = |text: Option<&RuleText>| match text? {
             RuleText::Attribute(key) => table.copied_keys.iter().position(|known| known == key),
@@ -161,12 +161,12 @@ impl Classifier {
     }
 
     /// The positions of the tenant's rules that have an effect on the span.
-    pub fn own_rules(&self, verdict: &Verdict) -> impl Iterator<Item = usize> {
+    pub fn own_rules(&self, verdict: &SpanClassification) -> impl Iterator<Item = usize> {
         members(self.rulings.all[verdict.ruling as usize].deciding & !self.rules.table().built_in)
     }
 
     /// The rules that have decided the verdict: the tenant's by their names, and then the built-in ones.
-    pub fn rule_names(&self, verdict: &Verdict) -> Vec<String> {
+    pub fn rule_names(&self, verdict: &SpanClassification) -> Vec<String> {
         let table = self.rules.table();
         let built_in = |name: &str| format!("{name} (built-in)");
         let name_of = |rule: usize| match table.is_built_in(rule) {

@@ -4,7 +4,7 @@ use crate::attributes::{Facts, Messaging};
 use crate::health;
 use crate::rule::{PeerType, RuleRole};
 use crate::rules::Rules;
-use crate::ruling::Ruled;
+use crate::ruling::RulingFacts;
 
 pub const NO_PARENT: u32 = u32::MAX;
 
@@ -40,7 +40,7 @@ pub struct Span {
     pub has_links: bool,
     /// [`crate::Classifier::read`] fills in this field and the rest.
     pub facts: Facts,
-    pub ruled: Ruled,
+    pub ruled: RulingFacts,
     /// The name, or the one that a rule or the route gives the span.
     pub operation: Name,
     /// The decision of a tenant's rule.

@@ -88,7 +88,7 @@ impl Default for Setup {
 struct Classified {
     classifier: Classifier,
     spans: Vec<Span>,
-    verdicts: Vec<Verdict>,
+    verdicts: Vec<SpanClassification>,
 }
 
 impl Setup {
@@ -155,7 +155,7 @@ impl Setup {
     }
 }
 
-fn describe(classifier: &Classifier, span: &Span, verdict: &Verdict) -> String {
+fn describe(classifier: &Classifier, span: &Span, verdict: &SpanClassification) -> String {
     let mut parts = vec![verdict.role.word().to_owned()];
     parts.extend(verdict.entry.map(|entry| entry.word().to_owned()));
     parts.extend(
@@ -278,7 +278,8 @@ fn only_a_second_library_is_a_duplicate_and_only_queued_work_is_detached() {
         "        a consumer 'process'",
     ];
     let verdicts = Setup::default().classify(&lines).verdicts;
-    let positions = |holds: fn(&Verdict) -> bool| Vec::from_iter((0..lines.len()).filter(|at| holds(&verdicts[*at])));
+    let positions =
+        |holds: fn(&SpanClassification) -> bool| Vec::from_iter((0..lines.len()).filter(|at| holds(&verdicts[*at])));
     assert_eq!(positions(|verdict| verdict.is_duplicate), [2]);
     assert_eq!(positions(|verdict| verdict.is_detached), [4, 6]);
 }

@@ -6,7 +6,7 @@ use crate::failure::{fails_by_list, is_excused, own_failure};
 use crate::rules::Rules;
 use crate::shape::{Shape, is_open_connection};
 use crate::span::Span;
-use crate::verdict::{Basis, Call, Failure, Role, Verdict};
+use crate::verdict::{Basis, Call, Failure, Role, SpanClassification};
 
 /// JavaScript's SDK takes starts from a clock of whole milliseconds.
 const CLOCK_ERROR_NANOS: u64 = 2_000_000;
@@ -46,7 +46,7 @@ pub(crate) struct Trees<'a> {
     pub(crate) shapes: Vec<Shape>,
     /// The parent, if it is in the same service. A server span beside its outer layer has that one instead.
     pub(crate) local_parents: Links,
-    pub(crate) verdicts: Vec<Verdict>,
+    pub(crate) verdicts: Vec<SpanClassification>,
     /// For a wrapper: the layer that tells its outcome. That is the last one that has failed, or else the last.
     pub(crate) deputies: Links,
 }
@@ -77,13 +77,13 @@ impl<'a> Trees<'a> {
             }
             has_mesh |= span.facts.mesh_service != 0;
             trees.shapes.push(shape);
-            trees.verdicts.push(Verdict {
+            trees.verdicts.push(SpanClassification {
                 failure: own_failure(span, rules),
                 operation: span.operation,
                 basis,
                 ruling: span.ruled.ruling,
                 fails_by_list: fails_by_list(span, rules),
-                ..Verdict::default()
+                ..SpanClassification::default()
             });
         }
         if has_mesh {
@@ -149,7 +149,7 @@ impl<'a> Trees<'a> {
             if self.deputies.get(outer) == Some(inner) {
                 self.deputies.set(outer, self.deputies.get(inner).or(Some(inner)));
             }
-            self.verdicts[outer] = Verdict {
+            self.verdicts[outer] = SpanClassification {
                 role: Role::Detail,
                 call: None,
                 is_wrapper: true,

@@ -196,7 +196,7 @@ pub struct Call {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct SpanClassification {
     pub role: Role,
     pub failure: Option<Failure>,
     /// The span's name, or the more specific one of an inner layer.
@@ -228,7 +228,7 @@ pub struct Verdict {
     pub(crate) fails_by_list: Option<bool>,
 }
 
-impl Verdict {
+impl SpanClassification {
     /// The `SpanKind` under which the span's request is counted. Counts take an incoming one for a request even without its parent.
     pub fn request_kind(&self, span: &Span) -> u8 {
         let is_job = span.kind != SERVER && (span.is_declared_request() || self.is_detached);

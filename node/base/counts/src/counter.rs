@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use classifier::origins::Reason;
-use classifier::{Classifier, Entry, Failure, Peer, Role, Span, SpanTexts, TextPass, Verdict};
+use classifier::{Classifier, Entry, Failure, Peer, Role, Span, SpanClassification, SpanTexts, TextPass};
 use fingerprint::{ErrorTexts, StatementTexts};
 use hashbrown::HashMap;
 use model::log_buckets::NanosCodes;
@@ -16,7 +16,7 @@ use crate::definitions::{POD, SERVICE_KEYS, is_incoming};
 use crate::failures::{Error, FailedTrace};
 use crate::key::{Key, Labels, Service, Text};
 use crate::subject::Subjects;
-use crate::table::{Cells, Table};
+use crate::table::{Table, TableCells};
 use crate::tally::{Accumulator, bucket_of};
 use crate::{Breakdown, Counts, Details, Example, Grouping, Subject};
 
@@ -75,7 +75,7 @@ pub struct Counter {
 /// The spans of one call of [`Counter::count`].
 struct Batch<'a> {
     spans: &'a [Span],
-    verdicts: &'a [Verdict],
+    verdicts: &'a [SpanClassification],
     observations: &'a [Observation],
     /// By position: an index into the counter's samples.
     samples: Vec<Option<u32>>,
@@ -253,7 +253,7 @@ impl Counter {
     }
 
     #[inline]
-    fn add_request(&mut self, span: &Span, verdict: &Verdict, resource: Resource, sample: u32) {
+    fn add_request(&mut self, span: &Span, verdict: &SpanClassification, resource: Resource, sample: u32) {
         let kind = verdict.request_kind(span);
         let plain = Key {
             service: span.service,
@@ -285,7 +285,7 @@ impl Counter {
     }
 
     #[inline]
-    fn add_calls(&mut self, span: &Span, verdict: &Verdict, sample: u32) {
+    fn add_calls(&mut self, span: &Span, verdict: &SpanClassification, sample: u32) {
         if let Some(call) = verdict.call {
             let key = Key {
                 service: span.service,
@@ -452,7 +452,7 @@ impl Counter {
         let sample = |number: &u32| &self.samples[*number as usize];
         let mut sum = Accumulator::new();
         let mut keys = Vec::new();
-        let mut cells = Cells::default();
+        let mut cells = TableCells::default();
         for (key, range) in groups {
             let numbers = &mut numbers[range];
             numbers.sort_unstable_by_key(|number| sample(number).time);

@@ -22,15 +22,15 @@ pub struct Example {
 
 /// The first and the last start of some spans.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct StartRange {
     pub first_unix_nanos: u64,
     pub last_unix_nanos: u64,
     /// The release of the first span, if that has failed. As a label it would multiply the series of a long range.
     pub first_release: Text,
 }
 
-impl Seen {
-    pub fn add(&mut self, other: &Seen) {
+impl StartRange {
+    pub fn add(&mut self, other: &StartRange) {
         if (other.first_unix_nanos, &other.first_release) < (self.first_unix_nanos, &self.first_release) {
             self.first_unix_nanos = other.first_unix_nanos;
             self.first_release = Text::clone(&other.first_release);
@@ -45,7 +45,7 @@ pub struct Details {
     /// The durations of statements, times their sampling weights.
     pub total_nanos: u64,
     /// In the table of errors. It outlives their examples.
-    pub seen: Option<Seen>,
+    pub seen: Option<StartRange>,
     /// Of errors.
     pub earliest: Option<Example>,
     pub latest: Option<Example>,
@@ -80,7 +80,7 @@ impl Details {
 
     fn seen_at(unix_nanos: u64, first_release: Text) -> Self {
         Self {
-            seen: Some(Seen {
+            seen: Some(StartRange {
                 first_unix_nanos: unix_nanos,
                 last_unix_nanos: unix_nanos,
                 first_release,
@@ -155,7 +155,7 @@ impl Details {
         }
         if fields & HAS_SEEN != 0 {
             let first_unix_nanos = from.varint()?;
-            details.seen = Some(Seen {
+            details.seen = Some(StartRange {
                 first_unix_nanos,
                 last_unix_nanos: first_unix_nanos.checked_add(from.varint()?)?,
                 first_release: shared(read_text(from)?),

@@ -159,7 +159,7 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Tally;
+    use crate::SpanTally;
 
     fn table(calls: &[(&str, Peer, &str, &str, u64)]) -> Table {
         let service = |name: &str| Service::new(if name == "staged" { "staging" } else { "" }, "", name);
@@ -172,7 +172,7 @@ mod tests {
                 other,
                 ..Key::default()
             };
-            (key, 0, Tally::of_many(spans, 1, false, 1))
+            (key, 0, SpanTally::of_many(spans, 1, false, 1))
         }))
     }
 

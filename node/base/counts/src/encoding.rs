@@ -232,9 +232,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::Tally;
+    use crate::SpanTally;
 
-    fn any_cell() -> impl Strategy<Value = (Key, u32, Tally)> {
+    fn any_cell() -> impl Strategy<Value = (Key, u32, SpanTally)> {
         let service = || {
             ["a?", "b?", "[cd]?"]
                 .prop_map(|[environment, namespace, name]| Service::new(&environment, &namespace, &name))
@@ -280,7 +280,7 @@ mod tests {
             ..key
         });
         let tally = (any::<i64>(), any::<bool>(), 1..1_u64 << 32)
-            .prop_map(|(nanos, has_failed, weight)| Tally::of(nanos, has_failed, weight));
+            .prop_map(|(nanos, has_failed, weight)| SpanTally::of(nanos, has_failed, weight));
         (prop_oneof![key, Just(Key::default())], any::<u32>(), tally)
     }
 

@@ -5,7 +5,7 @@
 
 use crate::plan::{ExactSteps, Plan};
 use crate::table::Table;
-use crate::tally::{Tally, bucket_nanos};
+use crate::tally::{SpanTally, bucket_nanos};
 use crate::{HOUR_MINUTES, MINUTE_NANOS};
 
 /// Requests of up to this many minutes are placed by the minute, and longer ones by [`COARSE_MINUTES`].
@@ -39,7 +39,7 @@ impl Plan {
 impl Table {
     /// The longest duration, if any is [long](crate::LONG_NANOS).
     pub fn longest_nanos(&self) -> Option<u64> {
-        let longest = |tally: Tally| Some(tally.long_spans().last()?.0);
+        let longest = |tally: SpanTally| Some(tally.long_spans().last()?.0);
         let bucket = self.series().filter_map(|series| longest(series.total())).max()?;
         Some(bucket_nanos(bucket) as u64)
     }
@@ -61,12 +61,12 @@ impl Table {
                     |buckets: &[(u16, u64)]| buckets.iter().fold(0, |sum, (_, weight)| weight.saturating_add(sum));
                 let histogram = Vec::from_iter(tally.long_spans().iter().filter_map(running));
                 let long_failures = Vec::from_iter(tally.long_failures.iter().filter_map(running));
-                let tally = Tally {
+                let tally = SpanTally {
                     weight: total(&histogram),
                     failed_weight: total(&long_failures),
                     histogram,
                     long_failures,
-                    ..Tally::default()
+                    ..SpanTally::default()
                 };
                 (tally.weight > 0).then(|| (series.key.clone(), 0, tally))
             })
@@ -87,13 +87,13 @@ mod tests {
         let moment = 1_000 * MINUTE_NANOS + MINUTE_NANOS / 2;
         for minutes in [1, 5, 119, 121, 300] {
             let nanos = minutes * MINUTE_NANOS;
-            let mut total = Tally::default();
+            let mut total = SpanTally::default();
             for plan in Plan::everything().before(moment, nanos) {
                 let steps = Plan { exact: None, ..plan }.used_steps();
                 let per_step = steps.step_nanos / MINUTE_NANOS;
-                let mut cell = Tally::of_many(100 * per_step, 5_000_000, false, ONE);
-                cell.add(&Tally::of_many(7 * per_step, 1_000_000, true, ONE));
-                cell.add(&Tally::of_many(10 * per_step, nanos.cast_signed(), true, ONE));
+                let mut cell = SpanTally::of_many(100 * per_step, 5_000_000, false, ONE);
+                cell.add(&SpanTally::of_many(7 * per_step, 1_000_000, true, ONE));
+                cell.add(&SpanTally::of_many(10 * per_step, nanos.cast_signed(), true, ONE));
                 let count = (steps.end_unix_nanos - steps.start_unix_nanos) / steps.step_nanos;
                 let table = Table::from_iter((0..count as u32).map(|step| (Key::default(), step, cell.clone())));
                 table

@@ -7,7 +7,7 @@
 //! Limit: a key names one service. A view that shows only some of the failed services below a span may get the other kind's key.
 
 use classifier::origins::{Attribution, Outcome, Reason, attribute_errors};
-use classifier::{Call, INTERNAL, NO_PARENT, Peer, Role, Span, Verdict};
+use classifier::{Call, INTERNAL, NO_PARENT, Peer, Role, Span, SpanClassification};
 
 use crate::{Key, Subject};
 
@@ -23,8 +23,8 @@ pub(crate) struct Error {
 pub(crate) struct FailedTrace<'a> {
     pub(crate) first: u32,
     pub(crate) spans: &'a [Span],
-    pub(crate) verdicts: &'a [Verdict],
-    /// The default unless the span [may tell an error](Verdict::may_tell_error).
+    pub(crate) verdicts: &'a [SpanClassification],
+    /// The default unless the span [may tell an error](SpanClassification::may_tell_error).
     pub(crate) errors: &'a [Error],
 }
 
@@ -92,7 +92,7 @@ impl FailedTrace<'_> {
     }
 
     fn reading(&self, is_alone: bool) -> Reading {
-        let outcome = |(at, verdict): (usize, &Verdict)| {
+        let outcome = |(at, verdict): (usize, &SpanClassification)| {
             let may_tell = if is_alone && self.other_end(at).is_some() {
                 verdict.has_own_failure()
             } else {

@@ -30,15 +30,15 @@ use std::ops::{Index, IndexMut};
 pub use classifier::origins::Origin;
 pub use classifier::{Classifier, Overrides, Peer, Role, Rules, RulesId, TenantRules, TextPass, peer_label};
 pub use counter::{Counter, Observation};
-pub use details::{Details, Example, Seen};
+pub use details::{Details, Example, StartRange};
 pub use edges::Callees;
 pub use fingerprint::Source as TextSource;
 pub use grouping::Grouping;
 pub use key::{Key, Labels, Service, Text};
-pub use plan::{ExactSteps, Plan, Scanning, Visibility};
+pub use plan::{ExactSteps, Plan, ScanPolicy, Visibility};
 pub use subject::Subject;
 pub use table::{Series, Sum, Table};
-pub use tally::{LONG_NANOS, Tally, bucket_nanos, first_nanos_reaching};
+pub use tally::{LONG_NANOS, SpanTally, bucket_nanos, first_nanos_reaching};
 
 pub const MINUTE_NANOS: u64 = 60 * 1_000_000_000;
 pub const HOUR_MINUTES: u32 = 60;
@@ -46,12 +46,12 @@ pub const DAY_MINUTES: u32 = 24 * HOUR_MINUTES;
 
 /// The period whose blocks a rollup adds up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rolled {
+pub enum RollupLength {
     Hour,
     Day,
 }
 
-impl Rolled {
+impl RollupLength {
     pub const fn hours(self) -> u32 {
         match self {
             Self::Hour => 1,

@@ -34,12 +34,12 @@ pub struct Plan {
     /// Errors are told apart only by service, text, span name and host, which keeps a long range small. Not sent to other nodes.
     pub merges_error_sites: bool,
     /// Not sent either.
-    pub scanning: Scanning,
+    pub scanning: ScanPolicy,
 }
 
 /// How readily a query scans blocks in place of their tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Scanning {
+pub enum ScanPolicy {
     /// For precision in a small range, and where tables do not serve.
     Usual,
     /// For precision only in a tiny range, because a screen asks several such queries for each of its readers.
@@ -85,7 +85,7 @@ impl Plan {
             environment: None,
             needs_same_rules: false,
             merges_error_sites: false,
-            scanning: Scanning::Usual,
+            scanning: ScanPolicy::Usual,
         }
     }
 

@@ -186,9 +186,9 @@ mod tests {
     use model::weight::ONE;
 
     use super::*;
-    use crate::{Service, Tally};
+    use crate::{Service, SpanTally};
 
-    fn cell(service: &str, text: usize, operation: usize, spans: usize) -> (Key, u32, Tally) {
+    fn cell(service: &str, text: usize, operation: usize, spans: usize) -> (Key, u32, SpanTally) {
         let subject = Subject {
             text: format!("error {text}").into(),
             operation: format!("operation {operation}").into(),
@@ -199,7 +199,7 @@ mod tests {
             subject: Some(Arc::new(subject)),
             ..Key::default()
         };
-        (key, 0, Tally::of_many(spans as u64, 0, true, ONE))
+        (key, 0, SpanTally::of_many(spans as u64, 0, true, ONE))
     }
 
     /// The keys of a service that `is_chosen` accepts, and their spans.

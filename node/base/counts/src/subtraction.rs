@@ -3,10 +3,10 @@
 //! Examples and the times of the first and last span cannot be subtracted. They stay as long as their cell has any span.
 
 use crate::table::Series;
-use crate::{Breakdown, Counts, Key, Table, Tally};
+use crate::{Breakdown, Counts, Key, SpanTally, Table};
 
-impl Tally {
-    fn saturating_sub(mut self, other: &Tally) -> Tally {
+impl SpanTally {
+    fn saturating_sub(mut self, other: &SpanTally) -> SpanTally {
         self.spans = self.spans.saturating_sub(other.spans);
         self.failed = self.failed.saturating_sub(other.failed);
         self.failed_weight = self.failed_weight.saturating_sub(other.failed_weight);
@@ -61,7 +61,7 @@ impl Table {
                 None => self.cells.push(number, time, |out| out.extend_from_slice(packed)),
                 Some((_, other)) if other == packed => {}
                 Some((_, other)) => {
-                    let rest = Tally::unpack(packed).saturating_sub(&Tally::unpack(other));
+                    let rest = SpanTally::unpack(packed).saturating_sub(&SpanTally::unpack(other));
                     if !rest.is_zero() {
                         self.cells.push(number, time, |out| rest.pack(out));
                     }
@@ -159,7 +159,7 @@ mod tests {
                 name: name.into(),
                 ..Key::default()
             };
-            (key, minute, Tally::of(nanos, has_failed, weight))
+            (key, minute, SpanTally::of(nanos, has_failed, weight))
         };
         let mut counts = Counts::default();
         counts[Breakdown::Operations] = spans.iter().map(cell).collect();

@@ -10,7 +10,7 @@ use hashbrown::{HashMap, HashSet};
 
 use crate::HOUR_MINUTES;
 use crate::key::{Key, Service, Text};
-use crate::tally::{Accumulator, Tally};
+use crate::tally::{Accumulator, SpanTally};
 
 /// Maximum keys with names in one table of a block; those with the most spans are chosen.
 pub(crate) const KEYS_MAX: usize = 100_000;
@@ -24,23 +24,23 @@ const UNSUMMED_BYTES: usize = 1 << 20;
 const KEY_BYTES: usize = 160;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Cell {
+pub(crate) struct TableCell {
     pub(crate) key: u32,
     pub(crate) time: u32,
     pub(crate) packed: Range<usize>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Cells {
-    pub(crate) list: Vec<Cell>,
+pub(crate) struct TableCells {
+    pub(crate) list: Vec<TableCell>,
     pub(crate) packed: Vec<u8>,
 }
 
-impl Cells {
+impl TableCells {
     pub(crate) fn push(&mut self, key: u32, time: u32, write: impl FnOnce(&mut Vec<u8>)) {
         let start = self.packed.len();
         write(&mut self.packed);
-        self.list.push(Cell {
+        self.list.push(TableCell {
             key,
             time,
             packed: start..self.packed.len(),
@@ -48,10 +48,10 @@ impl Cells {
     }
 
     /// `renumber` maps the keys of `other` to those of these cells.
-    fn append(&mut self, other: Cells, renumber: impl Fn(u32) -> u32) {
+    fn append(&mut self, other: TableCells, renumber: impl Fn(u32) -> u32) {
         let offset = self.packed.len();
         self.list.reserve_exact(other.list.len());
-        self.list.extend(other.list.into_iter().map(|cell| Cell {
+        self.list.extend(other.list.into_iter().map(|cell| TableCell {
             key: renumber(cell.key),
             time: cell.time,
             packed: offset + cell.packed.start..offset + cell.packed.end,
@@ -62,7 +62,7 @@ impl Cells {
 
     /// Sorts the cells, and adds up those of one key and time.
     fn compact(&mut self) {
-        let position = |cell: &Cell| u64::from(cell.key) << 32 | u64::from(cell.time);
+        let position = |cell: &TableCell| u64::from(cell.key) << 32 | u64::from(cell.time);
         if self.list.is_sorted_by(|one, next| position(one) < position(next)) {
             return;
         }
@@ -83,7 +83,7 @@ impl Cells {
     }
 }
 
-fn pack_sum(cells: &[Cell], packed: &[u8], sum: &mut Accumulator, out: &mut Vec<u8>) {
+fn pack_sum(cells: &[TableCell], packed: &[u8], sum: &mut Accumulator, out: &mut Vec<u8>) {
     if let [only] = cells {
         return out.extend_from_slice(&packed[only.packed.clone()]);
     }
@@ -97,7 +97,7 @@ fn pack_sum(cells: &[Cell], packed: &[u8], sum: &mut Accumulator, out: &mut Vec<
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Table {
     pub(crate) keys: Vec<Key>,
-    pub(crate) cells: Cells,
+    pub(crate) cells: TableCells,
     /// See [`Table::resolution_minutes`]; 0 for a table that was never coarsened.
     pub(crate) resolution: u32,
 }
@@ -106,7 +106,7 @@ pub struct Table {
 #[derive(Debug, Clone, Copy)]
 pub struct Series<'a> {
     pub key: &'a Key,
-    cells: &'a [Cell],
+    cells: &'a [TableCell],
     packed: &'a [u8],
 }
 
@@ -119,18 +119,18 @@ impl<'a> Series<'a> {
     }
 
     /// The times that have spans, ascending.
-    pub fn points(&self) -> impl Iterator<Item = (u32, Tally)> + use<'a> {
-        self.packed().map(|(time, packed)| (time, Tally::unpack(packed)))
+    pub fn points(&self) -> impl Iterator<Item = (u32, SpanTally)> + use<'a> {
+        self.packed().map(|(time, packed)| (time, SpanTally::unpack(packed)))
     }
 
-    pub fn total(&self) -> Tally {
+    pub fn total(&self) -> SpanTally {
         self.total_with(|_, _| {})
     }
 
     /// [`Series::total`], which in the same pass gives `each` the time and the weight of every cell.
-    pub fn total_with(&self, mut each: impl FnMut(u32, u64)) -> Tally {
+    pub fn total_with(&self, mut each: impl FnMut(u32, u64)) -> SpanTally {
         if let [only] = self.cells {
-            let tally = Tally::unpack(&self.packed[only.packed.clone()]);
+            let tally = SpanTally::unpack(&self.packed[only.packed.clone()]);
             each(only.time, tally.weight);
             return tally;
         }
@@ -140,7 +140,7 @@ impl<'a> Series<'a> {
             sum.add_packed(packed);
             each(time, sum.weight() - before);
         }
-        sum.drain(Tally::clone)
+        sum.drain(SpanTally::clone)
     }
 
     /// The first and the last time with spans.
@@ -151,7 +151,7 @@ impl<'a> Series<'a> {
 
 impl Table {
     /// `numbered` has the keys with the numbers that `cells` use. The cells of equal keys are added up.
-    fn sorted(mut numbered: Vec<(Key, u32)>, mut cells: Cells, resolution: u32) -> Self {
+    fn sorted(mut numbered: Vec<(Key, u32)>, mut cells: TableCells, resolution: u32) -> Self {
         // The stable sort merges the keys of two tables in one pass.
         numbered.sort();
         let (mut ranks, mut keys) = (vec![0; numbered.len()], Vec::with_capacity(numbered.len()));
@@ -206,7 +206,7 @@ impl Table {
     }
 
     fn series_at(&self, number: usize) -> Series<'_> {
-        let Cells { list, packed } = &self.cells;
+        let TableCells { list, packed } = &self.cells;
         let cells_before = |number: usize| list.partition_point(|cell| (cell.key as usize) < number);
         Series {
             key: &self.keys[number],
@@ -355,8 +355,8 @@ impl Table {
     }
 }
 
-impl FromIterator<(Key, u32, Tally)> for Table {
-    fn from_iter<I: IntoIterator<Item = (Key, u32, Tally)>>(cells: I) -> Self {
+impl FromIterator<(Key, u32, SpanTally)> for Table {
+    fn from_iter<I: IntoIterator<Item = (Key, u32, SpanTally)>>(cells: I) -> Self {
         let mut sum = Sum::default();
         for (key, time, tally) in cells {
             let number = sum.number(key);
@@ -370,7 +370,7 @@ impl FromIterator<(Key, u32, Tally)> for Table {
 #[derive(Debug, Default)]
 pub struct Sum {
     keys: HashMap<Key, u32>,
-    cells: Cells,
+    cells: TableCells,
     compacted_bytes: usize,
     subject_bytes: usize,
     pub(crate) resolution: u32,
@@ -440,13 +440,13 @@ mod tests {
 
     use super::*;
 
-    fn cell(service: &str, name: &str, minute: u32, spans: u64) -> (Key, u32, Tally) {
+    fn cell(service: &str, name: &str, minute: u32, spans: u64) -> (Key, u32, SpanTally) {
         let key = Key {
             service: Service::new("", "", service),
             name: name.into(),
             ..Key::default()
         };
-        (key, minute, Tally::of_many(spans, 5, false, ONE))
+        (key, minute, SpanTally::of_many(spans, 5, false, ONE))
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub fn first_nanos_reaching(nanos: f64) -> u64 {
 
 /// Some spans. Weights are in the fixed point of [`model::weight`]; sums saturate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct SpanTally {
     pub spans: u64,
     pub failed: u64,
     pub weight: u64,
@@ -69,7 +69,7 @@ pub struct Tally {
     pub details: Option<Box<Details>>,
 }
 
-impl Tally {
+impl SpanTally {
     /// One span.
     pub fn of(nanos: i64, has_failed: bool, weight: u64) -> Self {
         Self::of_many(1, nanos, has_failed, weight)
@@ -107,7 +107,7 @@ impl Tally {
         &self.histogram[self.histogram.partition_point(|(bucket, _)| !is_long(*bucket))..]
     }
 
-    pub fn add(&mut self, other: &Tally) {
+    pub fn add(&mut self, other: &SpanTally) {
         self.add_counts(other.spans, other.failed, other.weight, other.failed_weight);
         self.histogram.extend(&other.histogram);
         self.long_failures.extend(&other.long_failures);
@@ -236,7 +236,7 @@ fn gcd(a: u64, b: u64) -> u64 {
 /// A tally with a slot for every bucket, which adds in constant time.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
-    tally: Tally,
+    tally: SpanTally,
     weights: Vec<u64>,
     /// A bit for each bucket with a weight.
     used: [u64; BUCKETS / 64],
@@ -245,7 +245,7 @@ pub(crate) struct Accumulator {
 impl Accumulator {
     pub(crate) fn new() -> Self {
         Self {
-            tally: Tally::default(),
+            tally: SpanTally::default(),
             weights: vec![0; BUCKETS],
             used: Default::default(),
         }
@@ -276,7 +276,7 @@ impl Accumulator {
     }
 
     /// Passes the sum to `read`, and begins a new one.
-    pub(crate) fn drain<T>(&mut self, read: impl FnOnce(&Tally) -> T) -> T {
+    pub(crate) fn drain<T>(&mut self, read: impl FnOnce(&SpanTally) -> T) -> T {
         let mut tally = std::mem::take(&mut self.tally);
         for (at, word) in self.used.iter_mut().enumerate() {
             while *word != 0 {
@@ -311,7 +311,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_duration_is_kept_within_two_per_cent(nanos in any::<i64>(), shift in 0..64_u32) {
-            let (kept, nanos) = (Tally::of(nanos >> shift, false, ONE).quantile_nanos(0.5).unwrap(), (nanos >> shift).max(0) as f64);
+            let (kept, nanos) = (SpanTally::of(nanos >> shift, false, ONE).quantile_nanos(0.5).unwrap(), (nanos >> shift).max(0) as f64);
             prop_assert!((kept - nanos).abs() <= 0.0202 * nanos, "{kept} {nanos}");
         }
 
@@ -327,11 +327,11 @@ mod tests {
             spans in prop::collection::vec((1..20_u64, prop_oneof![0..200_i64, 0..99_000_000_000_i64], any::<bool>(), prop_oneof![9 => Just(ONE), 1 => ONE..9 * ONE]), 0..20),
             mut details in prop::collection::vec(crate::details::tests::any_details(), 0..3),
         ) {
-            let (mut expected, mut sum) = (Tally::default(), Accumulator::new());
+            let (mut expected, mut sum) = (SpanTally::default(), Accumulator::new());
             for (count, nanos, has_failed, weight) in spans {
-                let one = Tally {
+                let one = SpanTally {
                     details: details.pop().map(Box::new),
-                    ..Tally::of_many(count, nanos, has_failed, weight)
+                    ..SpanTally::of_many(count, nanos, has_failed, weight)
                 };
                 let mut packed = Vec::new();
                 expected.add(&one);
@@ -340,7 +340,7 @@ mod tests {
             }
             let mut packed = Vec::new();
             sum.drain(|tally| tally.pack(&mut packed));
-            prop_assert_eq!(Tally::unpack(&packed), expected);
+            prop_assert_eq!(SpanTally::unpack(&packed), expected);
         }
     }
 }

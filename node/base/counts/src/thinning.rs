@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 
-use crate::{Breakdown, Counts, Details, HOUR_MINUTES, Key, Service, Subject, Table, Tally, Text};
+use crate::{Breakdown, Counts, Details, HOUR_MINUTES, Key, Service, SpanTally, Subject, Table, Text};
 
 /// The texts that each service's keys have in some tables.
 struct KnownTexts<'a>(HashSet<(&'a Service, Text)>);
@@ -114,7 +114,7 @@ impl Table {
     }
 }
 
-fn with_tallies(table: &Table, change: impl Fn(&Key, Tally) -> Tally + Copy) -> Table {
+fn with_tallies(table: &Table, change: impl Fn(&Key, SpanTally) -> SpanTally + Copy) -> Table {
     let cells = table.series().flat_map(|series| {
         series
             .points()
@@ -123,7 +123,7 @@ fn with_tallies(table: &Table, change: impl Fn(&Key, Tally) -> Tally + Copy) -> 
     cells.collect()
 }
 
-fn without_examples(mut tally: Tally, keeps_release: impl Fn(&Text) -> bool) -> Tally {
+fn without_examples(mut tally: SpanTally, keeps_release: impl Fn(&Text) -> bool) -> SpanTally {
     if let Some(details) = &mut tally.details {
         **details = Details {
             total_nanos: details.total_nanos,
@@ -137,15 +137,15 @@ fn without_examples(mut tally: Tally, keeps_release: impl Fn(&Text) -> bool) -> 
     tally
 }
 
-fn only_examples(tally: Tally) -> Tally {
+fn only_examples(tally: SpanTally) -> SpanTally {
     let examples = |details: Box<Details>| Details {
         total_nanos: 0,
         seen: None,
         ..*details
     };
-    Tally {
+    SpanTally {
         details: tally.details.map(examples).map(Box::new),
-        ..Tally::default()
+        ..SpanTally::default()
     }
 }
 
@@ -165,7 +165,7 @@ mod tests {
                 subject: Some(Arc::new(subject)),
                 ..Key::default()
             };
-            (key, 0, Tally::of(0, true, model::weight::ONE))
+            (key, 0, SpanTally::of(0, true, model::weight::ONE))
         };
         let mut counts = Counts {
             rules: Some(RulesId(rules)),

@@ -38,12 +38,12 @@ const ERROR_DOMAIN: &str = "error domain";
 
 /// The masked text before some point of a message.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Before<'a> {
+pub(crate) struct PrecedingText<'a> {
     pub(crate) text: &'a str,
     pub(crate) version: GroupingVersion,
 }
 
-impl<'a> Before<'a> {
+impl<'a> PrecedingText<'a> {
     /// Whether the last word ends with one of the labels, as `statusCode` and `KeyError` do. Labels end in lower case.
     pub(crate) fn is_label(self, labels: &[&str]) -> bool {
         let before = self.without_separators().as_bytes();

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use crate::GroupingVersion::{self, V1, V2};
 use crate::addresses::with_ipv4_only;
 use crate::beginning;
-use crate::labels::Before;
+use crate::labels::PrecedingText;
 use crate::quotation::{Content, Quotation};
 use crate::summary::summary;
 use crate::words::{HASH_BYTES_MIN, has_digit, is_exception_name, is_hash, is_random, is_word_char};
@@ -189,16 +189,16 @@ impl Masker {
         }
     }
 
-    fn before(&self) -> Before<'_> {
-        Before {
+    fn before(&self) -> PrecedingText<'_> {
+        PrecedingText {
             text: &self.out,
             version: self.version,
         }
     }
 
     /// A quoted text is a message of its own, so its label does not apply to the quotations inside it.
-    fn before_quotation(&self) -> Before<'_> {
-        Before {
+    fn before_quotation(&self) -> PrecedingText<'_> {
+        PrecedingText {
             text: &self.out[if self.version >= V2 { self.quoted_from } else { 0 }..],
             version: self.version,
         }

@@ -12,7 +12,7 @@
 use std::borrow::Cow;
 
 use crate::GroupingVersion::{self, V1};
-use crate::labels::Before;
+use crate::labels::PrecedingText;
 use crate::summary::summary;
 use crate::words::{is_exception_name, is_word_char};
 
@@ -49,7 +49,7 @@ const AFTER_CODE: [&str; 7] = [
 const PYTHON_TYPES: [&str; 9] = [
     "NoneType", "str", "int", "float", "bool", "bytes", "list", "tuple", "dict",
 ];
-/// The values of these keys are reasons, besides those after the [labels of names](Before::is_name_label).
+/// The values of these keys are reasons, besides those after the [labels of names](PrecedingText::is_name_label).
 const REASON_KEYS: [&str; 10] = [
     "detail",
     "msg",
@@ -195,7 +195,7 @@ impl<'a> Quotation<'a> {
         })
     }
 
-    pub(crate) fn content(&self, before: Before<'_>) -> Content {
+    pub(crate) fn content(&self, before: PrecedingText<'_>) -> Content {
         let Self { inner, after, .. } = *self;
         let is_code = before.is_label(&BEFORE_CODE)
             || AFTER_CODE.iter().any(|words| after.starts_with(words))
@@ -233,7 +233,7 @@ impl<'a> Quotation<'a> {
     }
 
     /// See the table above.
-    pub(crate) fn is_reason(&self, before: Before<'_>) -> bool {
+    pub(crate) fn is_reason(&self, before: PrecedingText<'_>) -> bool {
         if before.version == V1 {
             return false;
         }
@@ -301,9 +301,9 @@ fn follows_apple_code(before: &str) -> bool {
 
 /// Whether the bracket after this text has the arguments of an exception. Python prints them without a name as the whole message,
 /// and SQLAlchemy after the name in brackets.
-fn has_arguments_of_exception(before: Before<'_>) -> bool {
+fn has_arguments_of_exception(before: PrecedingText<'_>) -> bool {
     let text = before.text.trim_end_matches([' ', ')']);
-    text.is_empty() || Before { text, ..before }.is_label(&EXCEPTIONS)
+    text.is_empty() || PrecedingText { text, ..before }.is_label(&EXCEPTIONS)
 }
 
 /// Whether the text is an exception with its arguments, or a document with the key of a reason.

@@ -32,7 +32,7 @@ pub fn interval_of(unix_nanos: u64) -> u32 {
 
 /// The spans of one group in one interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cell<'a> {
+pub struct SummaryCell<'a> {
     /// Numbered by the table's owner.
     pub group: u32,
     /// In a unit that the table's owner chooses.
@@ -42,7 +42,7 @@ pub struct Cell<'a> {
     pub durations: &'a [u8],
 }
 
-impl Cell<'_> {
+impl SummaryCell<'_> {
     /// Orders by group, then by interval.
     #[inline]
     pub fn key(&self) -> u64 {
@@ -68,8 +68,8 @@ impl CellTable {
     }
 
     /// Adds up cells of the same group and interval. The result ascends by group, then by interval.
-    pub fn sum(mut cells: Vec<Cell<'_>>) -> Self {
-        cells.sort_by_key(Cell::key);
+    pub fn sum(mut cells: Vec<SummaryCell<'_>>) -> Self {
+        cells.sort_by_key(SummaryCell::key);
         let runs = || cells.chunk_by(|a, b| a.key() == b.key());
         let (count, bytes) = runs().fold((0, 0), |(count, bytes), run| {
             (count + 1, bytes + run[0].durations.len())
@@ -93,7 +93,7 @@ impl CellTable {
 
     /// Appends a cell as it is.
     #[inline]
-    pub fn push(&mut self, cell: Cell<'_>) {
+    pub fn push(&mut self, cell: SummaryCell<'_>) {
         self.durations.extend_from_slice(cell.durations);
         self.cells
             .push((cell.group, cell.interval, cell.spans, self.durations.len()));
@@ -115,20 +115,22 @@ impl CellTable {
 }
 
 impl<Buffer: Deref<Target = [u8]>> CellTable<Buffer> {
-    /// The buffer into which every [`Cell::durations`] of this table points.
+    /// The buffer into which every [`SummaryCell::durations`] of this table points.
     pub fn buffer(&self) -> &Buffer {
         &self.durations
     }
 
     /// The cells in the order in which they were appended.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Cell<'_>> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = SummaryCell<'_>> {
         let (mut start, buffer) = (0, &*self.durations);
-        self.cells.iter().map(move |&(group, interval, spans, end)| Cell {
-            group,
-            interval,
-            spans,
-            durations: &buffer[std::mem::replace(&mut start, end)..end],
-        })
+        self.cells
+            .iter()
+            .map(move |&(group, interval, spans, end)| SummaryCell {
+                group,
+                interval,
+                spans,
+                durations: &buffer[std::mem::replace(&mut start, end)..end],
+            })
     }
 
     /// Bytes in use, for memory accounting.

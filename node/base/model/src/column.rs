@@ -161,7 +161,7 @@ pub enum OwnedValues {
 /// A filter's result for a distinct value, or for all values in a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Verdict {
+pub enum FilterOutcome {
     /// The value does not match.
     No = 0,
     /// The value matches.
@@ -172,7 +172,7 @@ pub enum Verdict {
 
 /// A filter's result as row bitmaps. Row `r` is bit `r % 64` of word `r / 64`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Sorted {
+pub struct FilterBitmaps {
     /// Rows with a matching value.
     pub kept: Vec<u64>,
     /// Rows whose result is undecided; empty if there are none.
@@ -277,14 +277,14 @@ impl ColumnCow<'_> {
 
 /// One row's value, if it is an integer, a boolean, a text or a span id.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Cell<'a> {
+pub enum RowValue<'a> {
     Absent,
     Int(i64),
     Bytes(&'a [u8]),
     Other,
 }
 
-impl<'a> Cell<'a> {
+impl<'a> RowValue<'a> {
     /// The value of `row` in the physical columns of one field.
     #[inline]
     pub fn at(columns: &'a [ColumnCow<'_>], row: u32) -> Self {

@@ -24,17 +24,17 @@ impl Limit {
 impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.setting {
-            "" => write!(f, "fixed limit {}", Grouped(self.max)),
-            setting => write!(f, "limit {setting} {}", Grouped(self.max)),
+            "" => write!(f, "fixed limit {}", GroupedDigits(self.max)),
+            setting => write!(f, "limit {setting} {}", GroupedDigits(self.max)),
         }
     }
 }
 
 /// A number with its digits in groups of three: `81,234`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Grouped(pub u64);
+pub struct GroupedDigits(pub u64);
 
-impl fmt::Display for Grouped {
+impl fmt::Display for GroupedDigits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = self.0.to_string();
 
@@ -64,7 +64,7 @@ mod tests {
             (1_048_576, "1,048,576"),
             (u64::MAX, "18,446,744,073,709,551,615"),
         ] {
-            assert_eq!(Grouped(number).to_string(), text);
+            assert_eq!(GroupedDigits(number).to_string(), text);
         }
     }
 

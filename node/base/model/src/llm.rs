@@ -57,7 +57,7 @@ pub fn marking_keys() -> impl Iterator<Item = &'static str> {
 pub type Tokens = [Option<u32>; 3];
 
 /// Calls; then for each position of [`Call::count`] the calls that report it, and its sum.
-pub type Tally = [u64; 1 + 2 * COUNTS];
+pub type TokenTally = [u64; 1 + 2 * COUNTS];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
@@ -95,7 +95,7 @@ impl Call {
         }
     }
 
-    pub fn tally(&self) -> Tally {
+    pub fn tally(&self) -> TokenTally {
         let mut tally = [1; _];
         for (position, pair) in tally[1..].chunks_mut(2).enumerate() {
             let count = self.count(position);
@@ -116,9 +116,9 @@ impl Steps {
         for column in table.attributes() {
             resolver.add_column(column.key(), || column.view(), rows);
         }
-        let tail = table.tail();
-        for at in positions(tail.rows(), rows) {
-            resolver.add_fields(tail.rows()[at], slice_at(tail.offsets(), tail.bytes(), at));
+        let overflow = table.overflow();
+        for at in positions(overflow.rows(), rows) {
+            resolver.add_fields(overflow.rows()[at], slice_at(overflow.offsets(), overflow.bytes(), at));
         }
         resolver.finish()
     }

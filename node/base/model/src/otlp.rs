@@ -103,7 +103,7 @@ pub struct SpanView<'a> {
 /// A span field that [`read_span`] passes to its callback: a repeated field, an unknown one, or one that was sent
 /// twice.
 #[derive(Debug, Clone, Copy)]
-pub enum Repeated<'a> {
+pub enum RawSpanField<'a> {
     /// A `KeyValue` message.
     Attribute(Entry<'a>),
     /// An `Event` message.
@@ -129,34 +129,34 @@ const ATTRIBUTE_TAG: u8 = (span_field::ATTRIBUTES as u8) << 3 | 2;
 #[inline]
 pub fn read_span<'a, E: From<Malformed>>(
     span: &'a [u8],
-    mut each: impl FnMut(Repeated<'a>) -> Result<(), E>,
+    mut each: impl FnMut(RawSpanField<'a>) -> Result<(), E>,
 ) -> Result<SpanView<'a>, E> {
     let mut view = SpanView::default();
     let mut fields = Fields::new(span);
     loop {
         // Attributes are consecutive and most are short.
         while let Some(entry) = fields.next_short(ATTRIBUTE_TAG) {
-            each(Repeated::Attribute(entry))?;
+            each(RawSpanField::Attribute(entry))?;
         }
         let Some(entry) = fields.next_field()? else { break };
         match entry.number {
             span_field::ATTRIBUTES => {
                 entry.bytes()?;
-                each(Repeated::Attribute(entry))?;
+                each(RawSpanField::Attribute(entry))?;
             }
             span_field::TRACE_ID => view.trace_id = entry.bytes()?,
             span_field::SPAN_ID => view.span_id = entry.bytes()?,
             number @ span_field::TRACE_STATE => {
                 let before = std::mem::replace(&mut view.trace_state, entry.bytes()?);
                 if !before.is_empty() {
-                    each(Repeated::Again { number, before })?;
+                    each(RawSpanField::Again { number, before })?;
                 }
             }
             span_field::PARENT_SPAN_ID => view.parent_span_id = entry.bytes()?,
             number @ span_field::NAME => {
                 let before = std::mem::replace(&mut view.name, entry.bytes()?);
                 if !before.is_empty() {
-                    each(Repeated::Again { number, before })?;
+                    each(RawSpanField::Again { number, before })?;
                 }
             }
             span_field::KIND => view.kind = entry.varint()?,
@@ -165,21 +165,21 @@ pub fn read_span<'a, E: From<Malformed>>(
             span_field::DROPPED_ATTRIBUTES => view.dropped_attributes = entry.varint()?,
             span_field::EVENTS => {
                 entry.bytes()?;
-                each(Repeated::Event(entry))?;
+                each(RawSpanField::Event(entry))?;
             }
             span_field::DROPPED_EVENTS => view.dropped_events = entry.varint()?,
             span_field::LINKS => {
                 entry.bytes()?;
-                each(Repeated::Link(entry))?;
+                each(RawSpanField::Link(entry))?;
             }
             span_field::DROPPED_LINKS => view.dropped_links = entry.varint()?,
             number @ span_field::STATUS => {
                 if let Some(before) = view.status.replace(entry.bytes()?) {
-                    each(Repeated::Again { number, before })?;
+                    each(RawSpanField::Again { number, before })?;
                 }
             }
             span_field::FLAGS => view.flags = entry.fixed32()?,
-            _ => each(Repeated::Unknown(entry))?,
+            _ => each(RawSpanField::Unknown(entry))?,
         }
     }
     Ok(view)

@@ -21,7 +21,7 @@ use std::hash::Hash;
 
 use hashbrown::{HashMap, HashSet};
 
-use crate::otlp::{self, Repeated, span_field};
+use crate::otlp::{self, RawSpanField, span_field};
 use crate::ownership::Ownership;
 use crate::proto::{self, Fields, Malformed};
 
@@ -278,13 +278,13 @@ impl<'a> Decoded<'a> {
         let mut decoded = Self::default();
         let view = otlp::read_span(span, |repeated| {
             match repeated {
-                Repeated::Attribute(entry) => {
+                RawSpanField::Attribute(entry) => {
                     let key = otlp::read_key_value(entry.bytes()?)?.key;
                     decoded.attributes.push((key, entry.raw));
                 }
-                Repeated::Event(entry) => decoded.events.extend_from_slice(entry.raw),
-                Repeated::Link(entry) => decoded.links.extend_from_slice(entry.raw),
-                Repeated::Again { .. } | Repeated::Unknown(_) => {}
+                RawSpanField::Event(entry) => decoded.events.extend_from_slice(entry.raw),
+                RawSpanField::Link(entry) => decoded.links.extend_from_slice(entry.raw),
+                RawSpanField::Again { .. } | RawSpanField::Unknown(_) => {}
             }
             Ok::<(), Malformed>(())
         })?;

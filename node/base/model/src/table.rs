@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - every dense column has [`SpanTable::len`] entries; every sparse column's rows ascend and stay below it;
-//! - nothing of a span is lost: a field without a column is kept raw in `tail` (attributes) or `extra` (other fields);
+//! - nothing of a span is lost: a field without a column is kept raw in `overflow` (attributes) or `extra` (other fields);
 //! - attributes and events with the messages of LLM applications are only in [`SpanTable::llm_messages`];
 //! - a failed append leaves the table as it was.
 //!
@@ -48,7 +48,7 @@ use crate::times::TimeCoverage;
 use crate::tree::ShownAs;
 use crate::value::ValueRef;
 
-/// The maximum number of attribute columns in a table. Further keys go into `tail`, so a sender that generates keys
+/// The maximum number of attribute columns in a table. Further keys go into `overflow`, so a sender that generates keys
 /// cannot exhaust memory. Real services have a few hundred keys (447 in the data set the layout was measured on).
 pub const ATTRIBUTE_COLUMNS_MAX: usize = 4096;
 
@@ -126,7 +126,7 @@ pub struct SpanTable {
     dropped_links: SparseCounts,
     events: SparseBytes,
     links: SparseBytes,
-    tail: SparseBytes,
+    overflow: SparseBytes,
     extra: SparseBytes,
     llm_messages: LlmMessages,
     /// The attributes with messages of the span that is being appended.
@@ -323,8 +323,8 @@ impl SpanTable {
     }
 
     /// Raw `attributes` fields that have no column, tags included.
-    pub fn tail(&self) -> &SparseBytes {
-        &self.tail
+    pub fn overflow(&self) -> &SparseBytes {
+        &self.overflow
     }
 
     /// Raw fields that have no column, tags included.
@@ -477,7 +477,7 @@ impl SpanTable {
                     write_attribute(out, column.key(), value);
                 }
             }
-            out.extend_from_slice(self.tail.get(row));
+            out.extend_from_slice(self.overflow.get(row));
             self.llm_messages.write(row, out);
         });
     }
@@ -534,7 +534,7 @@ impl SpanTable {
             &self.status_message,
             &self.events,
             &self.links,
-            &self.tail,
+            &self.overflow,
             &self.extra,
         ];
         let counts = [&self.dropped_attributes, &self.dropped_events, &self.dropped_links];

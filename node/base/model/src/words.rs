@@ -326,7 +326,7 @@ impl WordFilter {
 
 /// The words that a query needs.
 #[derive(Debug, Clone)]
-pub struct Sought {
+pub struct SoughtWords {
     /// Holds for every matching trace. Has at most [`SOUGHT_MAX`] words.
     pub trace: WordFilter,
     /// Holds for every piece of a split trace that the query has to see before it joins that trace, parts of spans aside.

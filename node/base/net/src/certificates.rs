@@ -51,11 +51,11 @@ pub enum TlsError {
 #[expect(missing_debug_implementations, reason = "it holds private keys")]
 pub struct FromFiles<T, const N: usize> {
     paths: [PathBuf; N],
-    current: ArcSwap<Built<T, N>>,
+    current: ArcSwap<LoadedFromFiles<T, N>>,
 }
 
 #[expect(missing_debug_implementations, reason = "it holds private keys")]
-pub struct Built<T, const N: usize> {
+pub struct LoadedFromFiles<T, const N: usize> {
     pub value: T,
     pub files: [Vec<u8>; N],
 }
@@ -69,7 +69,7 @@ impl<T, const N: usize> FromFiles<T, N> {
         let value = build(&files)?;
         Ok(Self {
             paths,
-            current: ArcSwap::from_pointee(Built { value, files }),
+            current: ArcSwap::from_pointee(LoadedFromFiles { value, files }),
         })
     }
 
@@ -82,11 +82,11 @@ impl<T, const N: usize> FromFiles<T, N> {
             return Ok(false);
         }
         let value = build(&files)?;
-        self.current.store(Arc::new(Built { value, files }));
+        self.current.store(Arc::new(LoadedFromFiles { value, files }));
         Ok(true)
     }
 
-    pub fn current(&self) -> Guard<Arc<Built<T, N>>> {
+    pub fn current(&self) -> Guard<Arc<LoadedFromFiles<T, N>>> {
         self.current.load()
     }
 }

@@ -67,7 +67,7 @@ pub use bind::{bind, bind_udp};
 use connection_limits::Timeouts;
 pub use connection_limits::{ConnectionLimits, RESERVED_CONNECTIONS};
 use heads::{HeaderTimeoutSocket, Requests, ResponseBody, too_large};
-pub use lingering::Received;
+pub use lingering::LingeringBody;
 use lingering::{UnreadBody, drain_body};
 pub use long_query::LongQuery;
 use plaintext::PlaintextGate;
@@ -153,7 +153,7 @@ pub async fn serve<S, F, B>(
     stop: CancellationToken,
     tasks: TaskTracker,
 ) where
-    S: Fn(Request<Received>) -> F + Clone + Send + Sync + 'static,
+    S: Fn(Request<LingeringBody>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -206,7 +206,7 @@ async fn connection<I, S, F, B>(
     stop: CancellationToken,
 ) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    S: Fn(Request<Received>) -> F,
+    S: Fn(Request<LingeringBody>) -> F,
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -242,7 +242,7 @@ async fn connection<I, S, F, B>(
             goes_away.notify_one();
         }
         let unread = UnreadBody::default();
-        let request = request.map(|body| Received::new(body, Arc::clone(&requests), Arc::clone(&unread)));
+        let request = request.map(|body| LingeringBody::new(body, Arc::clone(&requests), Arc::clone(&unread)));
         let response = refused.is_none().then(|| service(request));
         let requests = Arc::clone(&requests);
         async move {

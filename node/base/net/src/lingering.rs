@@ -47,7 +47,7 @@ pub(super) type UnreadBody = Arc<Mutex<Option<Incoming>>>;
 
 /// A request body that hands its unread remainder to the connection when it is dropped.
 #[derive(Debug)]
-pub struct Received {
+pub struct LingeringBody {
     /// `None` only while it is being dropped.
     body: Option<Incoming>,
     is_finished: bool,
@@ -55,7 +55,7 @@ pub struct Received {
     unread: UnreadBody,
 }
 
-impl Received {
+impl LingeringBody {
     pub(super) fn new(body: Incoming, requests: Arc<Requests>, unread: UnreadBody) -> Self {
         Self {
             is_finished: body.is_end_stream(),
@@ -70,7 +70,7 @@ impl Received {
     }
 }
 
-impl Body for Received {
+impl Body for LingeringBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -93,7 +93,7 @@ impl Body for Received {
     }
 }
 
-impl Drop for Received {
+impl Drop for LingeringBody {
     fn drop(&mut self) {
         if let Some(body) = self.body.take().filter(|_| !self.is_finished) {
             self.requests.leave_unread(true);

@@ -27,7 +27,7 @@ fn connected_with(
     let (client, server) = tokio::io::duplex(1 << 16);
     let limits = ConnectionLimits::new(listen, Metrics::new().refused_connections.clone());
     assert_eq!(limits.timeouts.header, HEADER_TIMEOUT);
-    let service = |_: Request<Received>| async { Response::new(Full::new(Bytes::from_static(b"ok"))) };
+    let service = |_: Request<LingeringBody>| async { Response::new(Full::new(Bytes::from_static(b"ok"))) };
     let http = builder(&limits);
     tokio::spawn(connection(
         http,

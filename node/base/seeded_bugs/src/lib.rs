@@ -38,10 +38,10 @@ seeded_bugs! {
     LiveBeforeCatalog = "live-before-catalog",
     /// A scan of a live table sees spans that arrived after the query's split traces were determined.
     ScansLaterSpans = "scans-later-spans",
-    /// A leader scans spans that arrived after it chose the traces to claim.
-    ClaimsBeforeLaterSpans = "claims-before-later-spans",
-    /// A leader joins a trace that it has not claimed with its spans in blocks.
-    JoinsUnclaimed = "joins-unclaimed",
+    /// A leader scans spans that arrived after it chose the traces to join.
+    ChoosesJoinsBeforeLaterSpans = "chooses-joins-before-later-spans",
+    /// A leader joins a trace that it has not reported with its spans in blocks.
+    JoinsUnreported = "joins-unreported",
     /// A scan for links, which looks at few spans, caches that two blocks have no copies.
     CachesNarrowedScan = "caches-narrowed-scan",
     /// A merge keeps both copies of a resent span unless a part is beside them.

@@ -30,9 +30,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The running pipeline. Dropping it blocks until the last spans are sent, which needs another thread of the runtime.
 #[derive(Debug)]
-pub struct Installed(SdkTracerProvider);
+pub struct ExportPipeline(SdkTracerProvider);
 
-impl Drop for Installed {
+impl Drop for ExportPipeline {
     fn drop(&mut self) {
         // The exporter logs its own failures.
         let _ = self.0.shutdown_with_timeout(SHUTDOWN_TIMEOUT);
@@ -67,7 +67,7 @@ impl Environment {
 /// Switches self-tracing on for the process, on the current runtime. It follows the `OTEL_` variables, which may disable it.
 ///
 /// Errors: an invalid endpoint or header, or a second call.
-pub fn install(endpoint: &str, service: &'static str, instance: &str) -> anyhow::Result<Option<Installed>> {
+pub fn install(endpoint: &str, service: &'static str, instance: &str) -> anyhow::Result<Option<ExportPipeline>> {
     let Some(environment) = Environment::read(|name| std::env::var(name).ok())? else {
         return Ok(None);
     };
@@ -96,7 +96,7 @@ pub fn install(endpoint: &str, service: &'static str, instance: &str) -> anyhow:
         TRACER.set(provider.tracer("vivace")).is_ok(),
         "self-tracing is on already"
     );
-    Ok(Some(Installed(provider)))
+    Ok(Some(ExportPipeline(provider)))
 }
 
 pub(crate) fn traces_url(endpoint: &str) -> Option<Url> {

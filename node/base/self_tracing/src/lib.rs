@@ -28,7 +28,7 @@ use opentelemetry::{Context, KeyValue, Value};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracer;
 
-pub use export::{Installed, install};
+pub use export::{ExportPipeline, install};
 
 /// The header of W3C Trace Context. `tracestate` and baggage are the caller's text, and are not read.
 pub const TRACEPARENT: &str = "traceparent";

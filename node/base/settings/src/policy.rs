@@ -1,7 +1,7 @@
 //! The limits that protect stored spans, and how they outlive a slip in the settings.
 //!
 //! A cluster stores the last [`Policy`] of the defaults and of each tenant. The settings replace a stored field, unless
-//! they leave it *unstated*: the tenant has no entry, or a name stands without a value ([`Emptied`]).
+//! they leave it *unstated*: the tenant has no entry, or a name stands without a value ([`EmptyLimitNames`]).
 //!
 //! Invariant: where a field is unstated, the limits in effect delete no sooner and redact no less than both the stored
 //! policy and the settings, and an unfinished erasure counts as lost. Out of scope: storing policies (`datastore::storage::policies`).
@@ -142,9 +142,9 @@ impl LimitSettings {
 
 /// The names below `limits` that a settings file has without a value, which [`LimitSettings`] cannot tell from absent ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Emptied(BTreeMap<Scope, Option<BTreeSet<String>>>);
+pub struct EmptyLimitNames(BTreeMap<Scope, Option<BTreeSet<String>>>);
 
-impl Emptied {
+impl EmptyLimitNames {
     /// Reads valid settings. In a text without any setting, the defaults count as emptied.
     pub fn of(text: &str) -> Self {
         type Fields = Option<BTreeMap<String, Option<IgnoredAny>>>;
@@ -187,12 +187,12 @@ impl Emptied {
 
 /// The section `limits` as it is written.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Written {
+pub struct WrittenLimits {
     pub limits: LimitSettings,
-    pub emptied: Emptied,
+    pub emptied: EmptyLimitNames,
 }
 
-impl Written {
+impl WrittenLimits {
     fn is_unstated(&self, scope: &Scope, field: &str) -> bool {
         let emptied = self.emptied.0.get(scope);
         scope

@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_stored_policy_names_no_default_rule_that_is_not_written() {
         let text = "limits: {defaults: {redact: [{named: card-numbers}], redact_disabled: [known-tokens]}}";
-        let written = crate::policy::Written {
+        let written = crate::policy::WrittenLimits {
             limits: crate::parse(text).unwrap().limits,
             ..Default::default()
         };

@@ -36,7 +36,7 @@ pub struct TenantIngest {
     pub bytes: u64,
     /// When the last span was accepted, in Unix milliseconds; 0: never.
     pub last_unix_ms: u64,
-    pub refused: BTreeMap<Reason, Refused>,
+    pub refused: BTreeMap<Reason, RefusalCount>,
     /// The latest slots, each at its number modulo the length.
     recent: [Slot; SLOTS + 1],
 }
@@ -59,7 +59,7 @@ pub enum Reason {
 
 /// The refusals for one reason.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct Refused {
+pub struct RefusalCount {
     pub count: u64,
     pub last_unix_ms: u64,
     /// The latest error message.

@@ -110,7 +110,7 @@ struct CallSite {
 
 /// The number of suppressed lines of one call site.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Dropped {
+pub struct SuppressedLines {
     pub place: &'static str,
     pub lines: u64,
 }
@@ -145,11 +145,11 @@ impl RepeatGuard {
     }
 
     /// The lines suppressed since the last call, for a summary line.
-    pub fn take_dropped(&self) -> Vec<Dropped> {
+    pub fn take_dropped(&self) -> Vec<SuppressedLines> {
         let mut call_sites = self.call_sites.lock();
         let dropped = call_sites.values_mut().filter(|place| place.dropped > 0);
         let mut dropped: Vec<_> = dropped
-            .map(|place| Dropped {
+            .map(|place| SuppressedLines {
                 place: place.name,
                 lines: std::mem::take(&mut place.dropped),
             })

@@ -110,7 +110,7 @@ impl TenantLabels for DiscardLabels {
 
 /// Totals of acknowledged traffic since startup.
 #[derive(Debug, Default)]
-pub struct Acknowledged {
+pub struct AcknowledgedTotals {
     pub requests: AtomicU64,
     pub spans: AtomicU64,
     pub bytes: AtomicU64,
@@ -135,7 +135,7 @@ pub struct Metrics {
     pub cut: TenantCounters<DiscardLabels>,
     /// [`Metrics::received_bytes`] and [`Metrics::received_spans`] of all transports and tenants, and their requests,
     /// from which the admin API derives rates. Spans that were sampled out are little load, and do not count.
-    pub acknowledged: Acknowledged,
+    pub acknowledged: AcknowledgedTotals,
     /// Ingest statistics by tenant, with times and messages, for the status page.
     pub ingest_stats: IngestStats,
     /// Requests that were refused because the node is overloaded, not because a tenant is over its limit.
@@ -253,7 +253,7 @@ impl Metrics {
             live_scan_bytes: registry.add("live_scan_bytes", "Bytes of requests to, and results from, nodes that scanned their live spans for queries here"),
             scanner_bytes: registry.add("scanner_bytes", "Bytes of requests to, and results from, scanners"),
             mirrored_bytes: registry.add("mirrored_bytes", "Bytes of live spans copied from other nodes for queries here"),
-            acknowledged: Acknowledged::default(),
+            acknowledged: AcknowledgedTotals::default(),
             ingest_stats: IngestStats::default(),
             shed_requests: AtomicU64::new(0),
             refusals: Refusals::default(),

@@ -12,7 +12,7 @@ use model::{ShardId, TenantId};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
 use wire::frame::{BatchHash, Entry, EntryBuilder};
-use wire::ingest::{IngestLimits, Routed, scan};
+use wire::ingest::{IngestLimits, RoutedBatch, scan};
 
 const SPANS: usize = 8192;
 const RUNS: usize = 30;
@@ -39,7 +39,7 @@ fn main() {
     };
     measure("scan + frames", packed);
     let routed = packed();
-    let entry_of = |routed: &[Routed]| {
+    let entry_of = |routed: &[RoutedBatch]| {
         let mut builder = EntryBuilder::default();
         for routed in routed {
             assert!(builder.push(routed.sub_batch.clone()).is_ok());

@@ -2,7 +2,7 @@
 //!
 //! `api_error` derives HTTP status, gRPC code and metric label from [`Kind`], in one place.
 
-use model::limit::Grouped;
+use model::limit::GroupedDigits;
 use model::proto::Malformed;
 
 use crate::ingest::{DISTINCT_MAX, NODES_MAX};
@@ -184,8 +184,8 @@ impl Error {
             return format!(
                 "the request has more than {} attributes and list members, or more than {} different resources or scopes: \
                  send smaller batches",
-                Grouped(NODES_MAX as u64),
-                Grouped(DISTINCT_MAX as u64)
+                GroupedDigits(NODES_MAX as u64),
+                GroupedDigits(DISTINCT_MAX as u64)
             );
         }
         let mut text = self.to_string();

@@ -34,9 +34,9 @@ mod times;
 mod traces;
 
 use check::{Checked, Checker, Findings};
-pub use limits::{Excess, IngestLimits, Outcome, Oversize, Rejection, Repaired, VALUE_DEPTH_MAX};
+pub use limits::{Excess, IngestLimits, Outcome, Oversize, Rejection, RepairCounts, VALUE_DEPTH_MAX};
 use rewrite::Rewrite;
-pub use traces::{Limited, TraceExcess, TraceLimits};
+pub use traces::{LimitedBatch, TraceExcess, TraceLimits};
 
 /// A request that was read completely: its accepted spans by shard, and counts of the others.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ struct Run {
 
 /// A sub-batch and its destination shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Routed {
+pub struct RoutedBatch {
     /// The shard that owns every trace in it.
     pub shard: ShardId,
     pub sub_batch: SubBatch,
@@ -214,7 +214,7 @@ struct Mark {
     rows: usize,
     runs: usize,
     cut: Excess,
-    repaired: Repaired,
+    repaired: RepairCounts,
 }
 
 impl<'a, F: Fn(&TraceId) -> ShardId> Visit<'a> for Scanner<'a, '_, F> {
@@ -471,7 +471,7 @@ impl<'a> Scan<'a> {
     /// span once.
     ///
     /// The result is sorted by shard, and empty if no span was accepted. The hash of each part is derived from `hash`.
-    pub fn into_sub_batches(mut self, tenant: &TenantId, hash: BatchHash) -> Vec<Routed> {
+    pub fn into_sub_batches(mut self, tenant: &TenantId, hash: BatchHash) -> Vec<RoutedBatch> {
         let mut writer = BodyWriter::new(&mut self.resources, &mut self.scopes);
         let same = |a: &Run, b: &Run| (a.shard, a.part) == (b.shard, b.part);
         let rows = &self.rows;
@@ -491,7 +491,7 @@ impl<'a> Scan<'a> {
                 start_max_unix_nanos: starts().max().unwrap_or_default(),
                 body_bytes: u32::try_from(body.len()).expect("a part is bounded by PART_BYTES and SPAN_BYTES_CEILING"),
             };
-            Routed {
+            RoutedBatch {
                 shard: runs[0].shard,
                 sub_batch: SubBatch::from_body(header, &body),
             }

@@ -72,13 +72,13 @@ pub mod table {
 }
 
 /// A message that has a table.
-pub trait Tabled: Message {
+pub trait HasSchema: Message {
     /// The message's descriptor.
     const TABLE: &'static crate::schema::Message;
 }
 
 /// The JSON of a response, as Go's jsonpb writes it.
-pub fn to_json<M: Tabled>(message: &M) -> Vec<u8> {
+pub fn to_json<M: HasSchema>(message: &M) -> Vec<u8> {
     let mut out = Vec::new();
     json::write(M::TABLE, &message.encode_to_vec(), Dialect::Tempo, &mut out)
         .expect("the prost type and the table are generated from the same .proto file");
@@ -86,7 +86,7 @@ pub fn to_json<M: Tabled>(message: &M) -> Vec<u8> {
 }
 
 /// Parses a response from its JSON. Unknown fields are ignored.
-pub fn from_json<M: Tabled + Default>(text: &[u8]) -> Result<M, Error> {
+pub fn from_json<M: HasSchema + Default>(text: &[u8]) -> Result<M, Error> {
     let bytes = json::read(M::TABLE, text, Dialect::Tempo)?;
     Ok(M::decode(&bytes[..]).expect("both are generated from the same .proto file"))
 }

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use comparison::answer::{Sides, Verdict};
+use comparison::answer::{ComparisonVerdict, Sides};
 use root_causes::Changes;
 use settings::Period;
 
@@ -39,8 +39,8 @@ pub struct ChangesArgs {
 #[boxed::future(?Send)]
 pub async fn command(args: ChangesArgs, out: &mut dyn Write) -> i32 {
     match run(args, out).await {
-        Ok(Verdict::Same) => 0,
-        Ok(Verdict::Changed) => 1,
+        Ok(ComparisonVerdict::Same) => 0,
+        Ok(ComparisonVerdict::Changed) => 1,
         Ok(_) => 3,
         Err(error) => {
             crate::output::eprint_line(error);
@@ -49,7 +49,7 @@ pub async fn command(args: ChangesArgs, out: &mut dyn Write) -> i32 {
     }
 }
 
-async fn run(args: ChangesArgs, out: &mut dyn Write) -> anyhow::Result<Verdict> {
+async fn run(args: ChangesArgs, out: &mut dyn Write) -> anyhow::Result<ComparisonVerdict> {
     let node = args.api.client()?;
     let given = [
         ("q", args.query),

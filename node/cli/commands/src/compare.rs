@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use comparison::answer::{Answer, Sides, Verdict, place};
+use comparison::answer::{Answer, ComparisonVerdict, Sides, place};
 use settings::Period;
 
 use super::api_client::{ApiArgs, ApiClient};
@@ -58,8 +58,8 @@ pub struct CompareArgs {
 #[boxed::future(?Send)]
 pub async fn command(args: CompareArgs, out: &mut dyn Write) -> i32 {
     match run(&args, out).await {
-        Ok(Verdict::Pass) => 0,
-        Ok(Verdict::Fail) => 1,
+        Ok(ComparisonVerdict::Pass) => 0,
+        Ok(ComparisonVerdict::Fail) => 1,
         Ok(_) => 3,
         Err(error) => {
             crate::output::eprint_line(error);
@@ -68,7 +68,7 @@ pub async fn command(args: CompareArgs, out: &mut dyn Write) -> i32 {
     }
 }
 
-async fn run(args: &CompareArgs, out: &mut dyn Write) -> anyhow::Result<Verdict> {
+async fn run(args: &CompareArgs, out: &mut dyn Write) -> anyhow::Result<ComparisonVerdict> {
     let node = args.api.client()?;
     let answer = wait_for_verdict(&node, args).await?;
     match args.output {
@@ -108,9 +108,9 @@ async fn wait_for_verdict(node: &ApiClient, args: &CompareArgs) -> anyhow::Resul
             .map_or(Duration::ZERO, |wait| wait.duration().saturating_sub(begun.elapsed()));
         // After the first response the parameters are known to be valid, so an error may be a node restart and is
         // retried.
-        let should_retry = answer
-            .as_ref()
-            .map_or(has_responded, |answer| answer.result.verdict == Verdict::Inconclusive);
+        let should_retry = answer.as_ref().map_or(has_responded, |answer| {
+            answer.result.verdict == ComparisonVerdict::Inconclusive
+        });
         if !should_retry || left.is_zero() {
             return answer;
         }
@@ -131,7 +131,7 @@ fn lines(answer: &Answer, url: &str) -> Vec<String> {
     }
     heading.extend(place(&answer.environment, &answer.namespace).map(|place| format!(", in {place}")));
     let mut lines = vec![heading];
-    if answer.result.verdict != Verdict::Fail {
+    if answer.result.verdict != ComparisonVerdict::Fail {
         lines.push(format!("  {}", answer.result.message));
     }
     for finding in &answer.findings {

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use error_groups::{Group, GroupId, Listing, Single};
+use error_groups::{Group, GroupAnswer, GroupId, Listing};
 use incidents::report::instant;
 use quoting::terminal;
 use settings::Period;
@@ -74,7 +74,7 @@ pub async fn command(args: ErrorsArgs, out: &mut dyn Write) -> anyhow::Result<()
     let fetched = node.get(&path, &parameters, "application/json").await?;
     let text = match args.output {
         Output::Json => indented(&fetched.body),
-        Output::Text if args.id.is_some() => report(&serde_json::from_slice::<Single>(&fetched.body)?.group),
+        Output::Text if args.id.is_some() => report(&serde_json::from_slice::<GroupAnswer>(&fetched.body)?.group),
         Output::Text => table(&serde_json::from_slice(&fetched.body)?),
     };
     out.write_all(text.as_bytes())?;

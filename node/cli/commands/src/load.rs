@@ -22,8 +22,8 @@ pub use traffic::template;
 
 use crate::connect::{ConnectArgs, Encryption};
 use crate::progress::ProgressBar;
+use report::LoadTotals;
 pub use report::Report;
-use report::Tally;
 use template::{Layout, Templates};
 
 #[derive(Debug, Clone, Args)]
@@ -210,7 +210,7 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         let dry = dry_run(&Templates::new(args.seed), args.spans.unwrap_or(DRY_SPANS));
         return Ok(writeln!(out, "{dry}")?);
     }
-    let (mut plans, tally) = (args.plans()?, Arc::new(Tally::default()));
+    let (mut plans, tally) = (args.plans()?, Arc::new(LoadTotals::default()));
     anyhow::ensure!(
         plans.len() <= args.connections as usize,
         "--connections must be at least the number of endpoints"
@@ -261,7 +261,7 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
     Ok(())
 }
 
-async fn run_copies(args: &LoadArgs, mut plans: Vec<Plan>, tally: &Arc<Tally>) -> Report {
+async fn run_copies(args: &LoadArgs, mut plans: Vec<Plan>, tally: &Arc<LoadTotals>) -> Report {
     let plan = &mut plans[0];
     let mut layout = plan.layout(args.history.duration());
     layout.sender = args.sender.map(|sender| match sender {
@@ -278,12 +278,12 @@ async fn run_copies(args: &LoadArgs, mut plans: Vec<Plan>, tally: &Arc<Tally>) -
 }
 
 /// Executes the plan and returns the report. `tally` can be read meanwhile, to show progress.
-pub async fn run(plan: &Plan, templates: Arc<Templates>, tally: &Arc<Tally>) -> Report {
+pub async fn run(plan: &Plan, templates: Arc<Templates>, tally: &Arc<LoadTotals>) -> Report {
     run_at_each(std::slice::from_ref(plan), templates, tally).await
 }
 
 /// Executes the first plan, with its connections to the endpoints of all plans in turn.
-async fn run_at_each(plans: &[Plan], templates: Arc<Templates>, tally: &Arc<Tally>) -> Report {
+async fn run_at_each(plans: &[Plan], templates: Arc<Templates>, tally: &Arc<LoadTotals>) -> Report {
     let begun = Instant::now();
     let cpu_begun = process::cpu_time();
     let schedule = Arc::new(send::Schedule::new(&plans[0], Arc::clone(&templates)));
@@ -321,7 +321,7 @@ fn dry_run(templates: &Templates, spans: u64) -> String {
 }
 
 /// Prints the reason for the first retry: a wrong address would otherwise go unnoticed until the retries time out.
-async fn report_first_retry(plans: Vec<Plan>, tally: Arc<Tally>) {
+async fn report_first_retry(plans: Vec<Plan>, tally: Arc<LoadTotals>) {
     let why = tally.first_retry().await;
     let endpoints: Vec<String> = plans.iter().map(|plan| plan.endpoint.to_string()).collect();
     let (endpoint, retry_for) = (endpoints.join(" or "), plans[0].retry_for);
@@ -334,7 +334,7 @@ async fn report_first_retry(plans: Vec<Plan>, tally: Arc<Tally>) {
     eprintln!("{clear}{endpoint}: {why}; every request is sent again for up to {retry_for:?}");
 }
 
-fn progress(until: LoadEnd, tally: &Tally, elapsed: Duration) -> (f64, String) {
+fn progress(until: LoadEnd, tally: &LoadTotals, elapsed: Duration) -> (f64, String) {
     let acknowledged = tally.acknowledged();
     let share = match until {
         LoadEnd::Spans(spans) => acknowledged as f64 / spans.max(1) as f64,

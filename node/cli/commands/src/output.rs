@@ -1,6 +1,6 @@
 //! Standard output and standard error of the commands.
 //!
-//! Commands print text from spans, files and servers, which must not control the terminal. [`Escaped`] and [`eprint_line`] escape
+//! Commands print text from spans, files and servers, which must not control the terminal. [`EscapingWriter`] and [`eprint_line`] escape
 //! all but its line breaks. A command that lays out such text in lines or columns escapes it first, with [`terminal::line`].
 
 use std::fmt::Display;
@@ -15,9 +15,9 @@ pub fn eprint_line(message: impl Display) {
 
 /// A writer of text for a terminal. Each write must consist of whole characters.
 #[derive(Debug)]
-pub struct Escaped<W>(pub W);
+pub struct EscapingWriter<W>(pub W);
 
-impl<W: Write> Write for Escaped<W> {
+impl<W: Write> Write for EscapingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> Result<usize> {
         let text = terminal::lines(&String::from_utf8_lossy(bytes));
         self.0.write_all(text.as_bytes())?;
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn only_line_breaks_reach_the_terminal() {
-        let mut out = Escaped(Vec::new());
+        let mut out = EscapingWriter(Vec::new());
         writeln!(out, "a\u{1b}]0;title\u{7}\nb\u{202e}").unwrap();
         assert_eq!(out.0, b"a\\u001b]0;title\\u0007\nb\\u202e\n");
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
-use tempo_config::{Target, Verdict};
+use tempo_config::{KeyTranslation, Target};
 
 /// The output is valid, but lacks the effect of some keys. 1 is a failure without output, and 2 a wrong command line.
 const EXIT_UNSUPPORTED: i32 = 3;
@@ -54,7 +54,7 @@ pub fn command(command: TranslateCommand, out: &mut dyn Write, report: &mut dyn 
     out.write_all(translation.yaml.as_bytes())?;
     out.flush()?;
     report.write_all(translation.report.to_string().as_bytes())?;
-    let is_complete = translation.report.count(Verdict::Unsupported) == 0;
+    let is_complete = translation.report.count(KeyTranslation::Unsupported) == 0;
     Ok(if is_complete { 0 } else { EXIT_UNSUPPORTED })
 }
 

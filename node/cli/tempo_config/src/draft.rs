@@ -10,7 +10,7 @@ use settings::NodeSettings;
 
 use crate::conversion::Conversion;
 use crate::keys::{Keys, Outcome, join, name_of};
-use crate::{Target, Verdict};
+use crate::{KeyTranslation, Target};
 
 /// The folder of the files that the user fills with Tempo's secrets.
 const SECRETS_FOLDER: &str = "/etc/vivace/secrets";
@@ -108,7 +108,10 @@ impl Translator {
         let Some(value) = self.keys.value(&key) else { return };
         let (value, setting) = (value.clone(), join(setting_section, rule.setting));
         let mut outcome = self.convert(rule, &value, &setting);
-        if let Some(items) = value.as_array().filter(|_| outcome.verdict == Verdict::Unsupported) {
+        if let Some(items) = value
+            .as_array()
+            .filter(|_| outcome.verdict == KeyTranslation::Unsupported)
+        {
             outcome = self.convert_some(rule, items, &setting).unwrap_or(outcome);
         }
         self.keys.judge(&key, outcome);
@@ -126,7 +129,7 @@ impl Translator {
         let (mut kept, mut left_out) = (Vec::new(), Vec::new());
         for (number, item) in (1_usize..).zip(items.iter().take(ITEMS_MAX)) {
             kept.push(item.clone());
-            if self.convert(rule, &json!(kept), setting).verdict != Verdict::Translated {
+            if self.convert(rule, &json!(kept), setting).verdict != KeyTranslation::Translated {
                 kept.pop();
                 left_out.push(number.to_string());
             }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::Error;
-use crate::report::{Line, Verdict};
+use crate::report::{KeyTranslation, Line};
 
 /// Each leaf holds a copy of its path, so this bounds the memory.
 pub(crate) const PATH_BYTES_MAX: usize = 512;
@@ -26,7 +26,7 @@ pub(crate) struct Leaf {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Outcome {
-    pub verdict: Verdict,
+    pub verdict: KeyTranslation,
     pub setting: String,
     pub remark: String,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Keys {
 impl Outcome {
     pub(crate) fn translated(setting: &str, remark: &str) -> Self {
         Self {
-            verdict: Verdict::Translated,
+            verdict: KeyTranslation::Translated,
             setting: setting.to_owned(),
             remark: remark.to_owned(),
         }
@@ -57,14 +57,14 @@ impl Outcome {
 
     pub(crate) fn unnecessary(remark: &str) -> Self {
         Self {
-            verdict: Verdict::Unnecessary,
+            verdict: KeyTranslation::Unnecessary,
             ..Self::translated("", remark)
         }
     }
 
     pub(crate) fn unsupported(remark: &str) -> Self {
         Self {
-            verdict: Verdict::Unsupported,
+            verdict: KeyTranslation::Unsupported,
             ..Self::translated("", remark)
         }
     }

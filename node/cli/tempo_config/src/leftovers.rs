@@ -9,18 +9,18 @@ use regex::Regex;
 
 use crate::conversion::{duration, text};
 use crate::keys::{Keys, Outcome};
-use crate::report::Verdict::{self, Translated, Unnecessary, Unsupported};
+use crate::report::KeyTranslation::{self, Translated, Unnecessary, Unsupported};
 use crate::yaml::is_empty;
 
 struct Row {
-    verdict: Verdict,
+    verdict: KeyTranslation,
     remark: &'static str,
     /// Paths in [`Keys`], separated by spaces. Each covers the keys below it. `*` stands for any characters, `{a,b}` for
     /// either word, `[aA]` for either letter, and `ENTRY` for an entry of the overrides.
     patterns: &'static str,
 }
 
-const fn row(verdict: Verdict, remark: &'static str, patterns: &'static str) -> Row {
+const fn row(verdict: KeyTranslation, remark: &'static str, patterns: &'static str) -> Row {
     Row {
         verdict,
         remark,

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `input` flattens every form of input into `keys`, under the paths of a `tempo.yaml`. One module for each subject then
-//! writes settings into a `draft` and gives its keys a [`Verdict`], and `leftovers` judges the other keys. `resources`
+//! writes settings into a `draft` and gives its keys a [`KeyTranslation`], and `leftovers` judges the other keys. `resources`
 //! rearranges the finished settings for Kubernetes.
 //!
 //! **Always holds:** the settings pass [`settings::parse`]; every leaf key has a line in the [`Report`]; no retention is
@@ -37,7 +37,7 @@ mod storage;
 mod template;
 mod yaml;
 
-pub use report::{Line, Report, Verdict};
+pub use report::{KeyTranslation, Line, Report};
 pub use retention::RETENTION_LONGEST;
 
 use draft::Translator;

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// The result of translating one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
+pub enum KeyTranslation {
     /// The output has its equivalent.
     Translated,
     /// Vivace needs no equivalent.
@@ -17,7 +17,7 @@ pub enum Verdict {
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Line {
-    pub verdict: Verdict,
+    pub verdict: KeyTranslation,
     /// The dotted path of the key in the input. Keys of a second or an embedded file begin with its name and `>`.
     pub key: String,
     /// The dotted path of its equivalent in the output; empty if there is none.
@@ -35,12 +35,12 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn count(&self, verdict: Verdict) -> usize {
+    pub fn count(&self, verdict: KeyTranslation) -> usize {
         self.lines.iter().filter(|line| line.verdict == verdict).count()
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for KeyTranslation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Translated => "translated",
@@ -71,8 +71,12 @@ impl fmt::Display for Report {
         for note in &self.notes {
             writeln!(f, "{:<12} {note}", "note")?;
         }
-        let counts = [Verdict::Translated, Verdict::Unnecessary, Verdict::Unsupported]
-            .map(|verdict| format!("{} {verdict}", self.count(verdict)));
+        let counts = [
+            KeyTranslation::Translated,
+            KeyTranslation::Unnecessary,
+            KeyTranslation::Unsupported,
+        ]
+        .map(|verdict| format!("{} {verdict}", self.count(verdict)));
         writeln!(f, "Keys: {}.", counts.join(", "))
     }
 }

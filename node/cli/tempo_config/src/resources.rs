@@ -13,7 +13,7 @@ use settings::listen::SINGLE_TENANT;
 
 use crate::draft::{Translator, get, put, take};
 use crate::keys::{Outcome, join, leaves, name_of, segment};
-use crate::report::Verdict;
+use crate::report::KeyTranslation;
 use crate::{remote_write, server};
 
 /// The Secret that the user fills with Tempo's secrets.
@@ -237,13 +237,13 @@ fn relocate(outcome: &mut Outcome, places: &Places) {
     let setting = outcome.setting.as_str();
     let section = setting.split('.').next().unwrap_or_default();
     if let Some(place) = places.get(setting).or_else(|| places.get(section)) {
-        if section == "receivers" && outcome.verdict == Verdict::Translated {
+        if section == "receivers" && outcome.verdict == KeyTranslation::Translated {
             outcome.remark = "on the protocol's standard port".to_owned();
         }
         outcome.setting.clone_from(place);
     } else if ADDRESSES.contains(&setting) {
         outcome.setting.clear();
-        if outcome.verdict == Verdict::Translated {
+        if outcome.verdict == KeyTranslation::Translated {
             outcome.remark = "the operator's Services have this port".to_owned();
         }
     } else if setting.split('.').nth(1) == Some("tenants") {

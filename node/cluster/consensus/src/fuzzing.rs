@@ -15,7 +15,7 @@ use crate::codec::{
     encode_vote,
 };
 use crate::network::PeerMessage;
-use crate::payload::{Applied, GroupId, Payload};
+use crate::payload::{AppliedPosition, GroupId, Payload};
 use crate::ring::{RingCommand, RingMachine, RingState};
 use crate::state_machine::Machine;
 
@@ -30,7 +30,7 @@ pub fn ring_command(bytes: &[u8]) {
         encoded
     );
     let (mut machine, _view) = RingMachine::new();
-    let at = Applied {
+    let at = AppliedPosition {
         index: LogIndex(1),
         term: 1,
         is_own: false,

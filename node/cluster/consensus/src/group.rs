@@ -32,7 +32,7 @@ use self::proposal::{Permit, ProposalResponder};
 pub use self::watch::{GroupStatus, Leadership, LeadershipWatch};
 use crate::error::ConsensusError;
 use crate::log_store::first_above;
-use crate::payload::{Applied, GroupId, Payload};
+use crate::payload::{AppliedPosition, GroupId, Payload};
 use crate::raft::{Types, index_of, raft_index};
 use crate::state_machine::{Machine, StateMachine};
 
@@ -77,12 +77,12 @@ impl<M> fmt::Debug for Group<M> {
 ///
 /// Cancel: dropping this value discards the outcome but does not withdraw the entry.
 #[derive(Debug)]
-pub struct Submitted<M> {
+pub struct PendingProposal<M> {
     group: Group<M>,
     outcome: oneshot::Receiver<ClientWriteResult<Types>>,
 }
 
-impl<M: Machine> Submitted<M> {
+impl<M: Machine> PendingProposal<M> {
     /// Waits until the entry is committed and applied locally.
     ///
     /// Errors: see [`Group::propose`]. It may wait for as long as there is no majority: set a deadline.
@@ -127,7 +127,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// Submits an entry without waiting for its commit. Entries enter the log in the order of submission.
-    pub async fn submit(&self, payload: Payload) -> Result<Submitted<M>, ConsensusError> {
+    pub async fn submit(&self, payload: Payload) -> Result<PendingProposal<M>, ConsensusError> {
         let core = &self.core;
         let bytes = payload.data().len();
         if bytes > ENTRY_BYTES_MAX {
@@ -148,7 +148,7 @@ impl<M: Machine> Group<M> {
             .client_write_ff(payload, Some(responder))
             .await
             .map_err(|fatal| core.fatal(fatal))?;
-        Ok(Submitted {
+        Ok(PendingProposal {
             group: self.clone(),
             outcome,
         })
@@ -173,7 +173,7 @@ impl<M: Machine> Group<M> {
         after: LogIndex,
         upto: LogIndex,
         bytes_max: usize,
-    ) -> Result<(Vec<(Applied, Payload)>, LogIndex), ConsensusError> {
+    ) -> Result<(Vec<(AppliedPosition, Payload)>, LogIndex), ConsensusError> {
         let core = &self.core;
         let status = core.status();
         if after < status.purged {
@@ -205,7 +205,7 @@ impl<M: Machine> Group<M> {
         let own = core.log.own_entries(core.node);
         let with_payload = entries.into_iter().filter_map(|entry| match entry.payload {
             EntryPayload::Normal(payload) => {
-                let at = Applied {
+                let at = AppliedPosition {
                     index: index_of(Some(&entry.log_id)),
                     term: entry.log_id.leader_id.term,
                     is_own: own.has(&entry.log_id),

@@ -18,8 +18,8 @@ use wal::{SimVfs, Vfs, Wal, WalOptions, WriterMode};
 
 pub(crate) use self::network::{Link, MemoryNetwork};
 use crate::{
-    Applied, ConsensusError, Group, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot, Payload,
-    SnapshotPoint, Timing,
+    AppliedPosition, ConsensusError, Group, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot,
+    Payload, SnapshotPoint, Timing,
 };
 
 pub(crate) const WAL_DIR: &str = "/data/wal";
@@ -87,7 +87,7 @@ pub(crate) struct JournalMachine(pub(crate) Journal);
 impl Machine for JournalMachine {
     type Response = usize;
 
-    fn apply(&mut self, at: Applied, payload: Payload) -> Result<usize, MachineError> {
+    fn apply(&mut self, at: AppliedPosition, payload: Payload) -> Result<usize, MachineError> {
         if payload.data() == "poison" {
             return Err(MachineError("an entry of a newer program".into()));
         }

@@ -95,13 +95,13 @@ pub use codec::CodecError;
 pub use error::{ConsensusError, Kind, Source};
 pub use group::{
     ENTRY_BYTES_MAX, GROUP_IN_FLIGHT_BYTES_MAX, Group, GroupStatus, Leadership, LeadershipWatch,
-    NODE_IN_FLIGHT_BYTES_MAX, Submitted,
+    NODE_IN_FLIGHT_BYTES_MAX, PendingProposal,
 };
 pub use groups::{Groups, GroupsOptions};
 pub use network::{NoPeers, Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
-pub use payload::{Applied, GroupId, Payload};
+pub use payload::{AppliedPosition, GroupId, Payload};
 pub use raft::Timing;
-pub use salvage::{Salvaged, groups_in, salvage};
+pub use salvage::{SalvagedBatch, groups_in, salvage};
 pub use state_machine::{Machine, MachineError, MachineSnapshot, SnapshotPoint};
 
 /// The name of the log event by which a group reports that a committed entry is missing. The simulation fails on it.

@@ -32,7 +32,7 @@ impl fmt::Display for GroupId {
 
 /// An entry's position in the log of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Applied {
+pub struct AppliedPosition {
     /// The entry's index, counted from 1.
     pub index: LogIndex,
     /// The term of the leader that proposed it.

@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - The shards' ranges partition the hash space. A generation number is used once per shard, ever.
-//! - A generation that was replaced stays listed as [`Sealed`] until blocks cover its log up to its last entry, so
+//! - A generation that was replaced stays listed as [`SealedGeneration`] until blocks cover its log up to its last entry, so
 //!   readers never miss entries that a leader with a stale map still acknowledged.
 //! - Ring time goes backwards only by [`Body::ResetClock`]. After a jump of more than [`JUMP_NANOS`] it is untrusted
 //!   until it has advanced steadily for as long; meanwhile nothing may be deleted for its age.
@@ -35,10 +35,10 @@ use tokio::sync::watch;
 pub use self::clock::{JUMP_NANOS, RingClock};
 pub use self::command::{Body, RingChange, RingCommand, RingCommandError};
 pub use self::lease::{LEASES_MAX, Lease, LeaseName, Leases};
-pub use self::map::{HashRange, MEMBERS_MAX, SHARDS_MAX, Sealed, ShardMap, ShardRecord};
+pub use self::map::{HashRange, MEMBERS_MAX, SHARDS_MAX, SealedGeneration, ShardMap, ShardRecord};
 pub use self::node::{NODES_MAX, NodeRecord, NodeState};
 pub use self::state::{RingState, SETTINGS_BYTES_MAX, TENANTS_MAX, TenantRecord};
-use crate::payload::{Applied, Payload};
+use crate::payload::{AppliedPosition, Payload};
 use crate::state_machine::{Machine, MachineError, MachineSnapshot, SnapshotPoint};
 
 /// The result of applying a ring command.
@@ -115,7 +115,7 @@ impl RingMachine {
 impl Machine for RingMachine {
     type Response = RingResponse;
 
-    fn apply(&mut self, at: Applied, payload: Payload) -> Result<RingResponse, MachineError> {
+    fn apply(&mut self, at: AppliedPosition, payload: Payload) -> Result<RingResponse, MachineError> {
         let command = RingCommand::decode(payload.data()).map_err(|error| MachineError(error.into()))?;
         let response = self.state.apply(command);
         self.answers.push(at.index, &response);

@@ -11,13 +11,13 @@ use wal::Wal;
 use crate::codec::decode_entry;
 use crate::error::ConsensusError;
 use crate::log_store::{group_key, group_of};
-use crate::payload::{Applied, GroupId, Payload};
+use crate::payload::{AppliedPosition, GroupId, Payload};
 
 /// One batch of salvaged entries.
 #[derive(Debug, Clone, Default)]
-pub struct Salvaged {
+pub struct SalvagedBatch {
     /// The intact entries that carry a payload, oldest first.
-    pub entries: Vec<(Applied, Payload)>,
+    pub entries: Vec<(AppliedPosition, Payload)>,
     /// The last index that was examined; `None` if no entry was left.
     pub reached: Option<LogIndex>,
     /// The number of entries up to `reached` that are corrupt or missing.
@@ -32,16 +32,16 @@ pub fn groups_in(wal: &Wal) -> Vec<GroupId> {
 /// Reads intact entries above `after`, about `bytes_max` of them and at least one entry.
 ///
 /// Errors: the group's id is out of range.
-pub fn salvage(wal: &Wal, group: GroupId, after: LogIndex, bytes_max: usize) -> Result<Salvaged, ConsensusError> {
+pub fn salvage(wal: &Wal, group: GroupId, after: LogIndex, bytes_max: usize) -> Result<SalvagedBatch, ConsensusError> {
     let key = group_key(group)?;
     // Purged entries are in blocks, not lost.
     let purged = wal.state(key).purged.map_or(0, |mark| mark.index);
     let after = after.0.max(purged);
     let found = wal.salvage(key, after + 1, bytes_max);
-    let mut salvaged = Salvaged {
+    let mut salvaged = SalvagedBatch {
         reached: found.reached.map(LogIndex),
         lost: found.reached.map_or(0, |reached| reached - after),
-        ..Salvaged::default()
+        ..SalvagedBatch::default()
     };
     for record in found.entries {
         let index = LogIndex(record.index);
@@ -50,7 +50,7 @@ pub fn salvage(wal: &Wal, group: GroupId, after: LogIndex, bytes_max: usize) -> 
         };
         salvaged.lost -= 1;
         if let EntryPayload::Normal(payload) = entry.payload {
-            let at = Applied {
+            let at = AppliedPosition {
                 index,
                 term: record.term,
                 is_own: false,

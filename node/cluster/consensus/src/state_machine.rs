@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::log_store::{EntryCache, LogStore, OwnEntries};
-use crate::payload::{Applied, GroupId, Payload};
+use crate::payload::{AppliedPosition, GroupId, Payload};
 use crate::raft::{Entry, LeaderId, LogId, Snapshot, SnapshotMeta, StoredMembership, Types, index_of};
 use crate::snapshot::SnapshotFile;
 
@@ -45,7 +45,7 @@ pub trait Machine: Send + 'static {
     ///
     /// An error stops the group permanently on every member, so it is only for entries that cannot be decoded, such as
     /// those of a newer version. A command that is decoded but refused yields a response.
-    fn apply(&mut self, at: Applied, payload: Payload) -> Result<Self::Response, MachineError>;
+    fn apply(&mut self, at: AppliedPosition, payload: Payload) -> Result<Self::Response, MachineError>;
 
     /// Makes everything up to `applied` visible to readers; called after every run of entries, before their proposals
     /// complete, and after [`Machine::install`]. `applied` also counts entries that carry no payload.
@@ -90,14 +90,14 @@ pub(crate) struct ErasedResponse(pub(crate) Option<Box<dyn Any + Send + Sync>>);
 
 /// A state machine whose response type is erased, so that openraft is compiled once for all groups.
 pub(crate) trait ErasedMachine: Send {
-    fn apply(&mut self, at: Applied, payload: Payload) -> Result<ErasedResponse, MachineError>;
+    fn apply(&mut self, at: AppliedPosition, payload: Payload) -> Result<ErasedResponse, MachineError>;
     fn publish(&mut self, applied: LogIndex);
     fn snapshot(&self) -> MachineSnapshot;
     fn install(&mut self, at: LogIndex, state: Bytes) -> Result<(), MachineError>;
 }
 
 impl<M: Machine> ErasedMachine for M {
-    fn apply(&mut self, at: Applied, payload: Payload) -> Result<ErasedResponse, MachineError> {
+    fn apply(&mut self, at: AppliedPosition, payload: Payload) -> Result<ErasedResponse, MachineError> {
         let response = Machine::apply(self, at, payload)?;
         Ok(ErasedResponse(Some(Box::new(response))))
     }
@@ -219,7 +219,7 @@ impl StateMachine {
         Arc::clone(&self.failure)
     }
 
-    /// Loads deferred payloads from `log`, and enables [`Applied::is_own`] for the entries that `node` proposed.
+    /// Loads deferred payloads from `log`, and enables [`AppliedPosition::is_own`] for the entries that `node` proposed.
     pub(crate) fn with_log(mut self, log: &LogStore, node: NodeId) -> Self {
         self.own = Some(log.own_entries(node));
         self.log = Some(log.clone());
@@ -239,7 +239,7 @@ impl StateMachine {
         let response = match entry.payload {
             EntryPayload::Blank | EntryPayload::Membership(_) => ErasedResponse(None),
             EntryPayload::Normal(payload) => {
-                let at = Applied {
+                let at = AppliedPosition {
                     index: index_of(Some(&log_id)),
                     term: log_id.leader_id.term,
                     is_own: self.own.is_some_and(|own| own.has(&log_id)),

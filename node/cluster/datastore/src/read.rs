@@ -7,7 +7,7 @@ mod capacity;
 mod compare;
 mod corrections;
 mod counts;
-mod cut;
+mod cutoff;
 mod erasure_status;
 mod export;
 mod incident_views;

@@ -183,9 +183,9 @@ impl Rewrites for RuleTasks {
                 false
             }));
         }
-        let claim = self.thinner.next_planned(&compactor)?;
+        let reservation = self.thinner.next_planned(&compactor)?;
         Some(Box::pin(async move {
-            self.thinner.thin(&*self.reader, &compactor, &runner, claim).await;
+            self.thinner.thin(&*self.reader, &compactor, &runner, reservation).await;
             false
         }))
     }

@@ -113,7 +113,7 @@ pub enum PeerResponse {
     Erasure(Bytes),
     /// Whether the callee is stopping, and the generations that it has flushed, as JSON.
     Stop(Bytes),
-    /// A [`backend::saved::Changed`], as JSON.
+    /// A [`backend::saved::ChangedRecord`], as JSON.
     SavedWork(Bytes),
     /// An [`admin_protocol::NodeStatus`], as JSON.
     AdminStatus(Bytes),
@@ -326,7 +326,7 @@ impl PeerResponse {
             }
             Self::Trace(answer) => {
                 out.put_u8(6);
-                out.put_u8(u8::from(answer.is_cut));
+                out.put_u8(u8::from(answer.is_truncated));
                 out.put_u64_le(answer.stats.bytes);
                 out.put_u64_le(answer.stats.reads);
                 out.put_u16_le(u16::try_from(answer.stats.missing.len()).unwrap_or(u16::MAX));
@@ -451,12 +451,12 @@ impl PeerResponse {
                 epoch: reader.bytes.u64()?,
             },
             6 => {
-                let is_cut = reader.bytes.u8()? != 0;
+                let is_truncated = reader.bytes.u8()? != 0;
                 let (bytes, reads) = (reader.bytes.u64()?, reader.bytes.u64()?);
                 let count = reader.bytes.u16()?;
                 let missing = (0..count).map(|_| Some(Reason::unavailable(&*reader.text()?)));
                 Self::Trace(TraceAnswer {
-                    is_cut,
+                    is_truncated,
                     is_picked: false,
                     stats: ScanStats {
                         bytes,

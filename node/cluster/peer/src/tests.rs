@@ -8,8 +8,8 @@ use std::sync::atomic::AtomicUsize;
 
 use admin_protocol::feature_level;
 use consensus::{
-    Applied, Group, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot, Payload, SnapshotPoint,
-    Timing,
+    AppliedPosition, Group, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot, Payload,
+    SnapshotPoint, Timing,
 };
 use model::LogIndex;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -37,7 +37,7 @@ struct Total(u64);
 
 impl Machine for Total {
     type Response = u64;
-    fn apply(&mut self, _: Applied, payload: Payload) -> Result<u64, MachineError> {
+    fn apply(&mut self, _: AppliedPosition, payload: Payload) -> Result<u64, MachineError> {
         self.0 += payload.data().len() as u64;
         Ok(self.0)
     }

@@ -12,7 +12,7 @@ mod senders;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use compat::{Converted, Converter};
+use compat::{ConvertedRequest, Converter};
 use model::{ShardId, TenantId};
 use wire::frame::{BatchHash, EntryBuilder};
 use wire::ingest::{IngestLimits, scan};
@@ -29,9 +29,9 @@ fn main() {
     let mut otlp_json = Vec::new();
     json::write(&tempopb::table::TRACE, &otlp, json::Dialect::Otlp, &mut otlp_json).unwrap();
     let from_otlp_json: Converter = |body, _| {
-        Ok(Converted {
+        Ok(ConvertedRequest {
             request: json::export_request(body).unwrap(),
-            ..Converted::default()
+            ..ConvertedRequest::default()
         })
     };
     let mut rows = vec![

@@ -210,7 +210,7 @@ impl Batch {
     fn push_tag<'a>(&mut self, tags: &mut Vec<Attribute<'a>>, tag: Option<Attribute<'a>>) -> Result<()> {
         match tag {
             Some(tag) => self.items.push(tags, tag)?,
-            None => self.builder.count_cut("unknown_tag_type"),
+            None => self.builder.count_truncation("unknown_tag_type"),
         }
         Ok(())
     }

@@ -36,11 +36,11 @@ use model::proto::Malformed;
 pub const ITEMS_MAX: usize = 65_536;
 
 /// Converts a request body to at most the given number of OTLP bytes.
-pub type Converter = fn(&[u8], usize) -> Result<Converted>;
+pub type Converter = fn(&[u8], usize) -> Result<ConvertedRequest>;
 
 /// The spans of one request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Converted {
+pub struct ConvertedRequest {
     /// An `ExportTraceServiceRequest`; empty when there are no spans.
     pub request: Vec<u8>,
     /// Parts of spans that were left out, by metric label.

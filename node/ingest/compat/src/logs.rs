@@ -13,7 +13,7 @@ use model::proto::{Fields, Malformed, write_bytes, write_fixed64, write_varint_f
 use model::value::field;
 
 use crate::otlp::{Value, write_attribute};
-use crate::{Converted, Result, check_size};
+use crate::{ConvertedRequest, Result, check_size};
 
 /// `LogRecord.attributes` and `Event.attributes`
 const RECORD_ATTRIBUTES: u32 = 6;
@@ -22,9 +22,9 @@ const EVENT_ATTRIBUTES: u32 = 3;
 const TRACE_FLAGS: u32 = 0xff;
 const SAMPLED: u32 = 1;
 
-/// Converts an `ExportLogsServiceRequest`. [`Converted::skipped`] counts the dropped records. A record without any time gets
+/// Converts an `ExportLogsServiceRequest`. [`ConvertedRequest::skipped`] counts the dropped records. A record without any time gets
 /// `now_unix_nanos`.
-pub fn from_protobuf(body: &[u8], bytes_max: usize, now_unix_nanos: u64) -> Result<Converted> {
+pub fn from_protobuf(body: &[u8], bytes_max: usize, now_unix_nanos: u64) -> Result<ConvertedRequest> {
     let mut converter = Converter {
         bytes_max,
         now_unix_nanos,
@@ -33,7 +33,7 @@ pub fn from_protobuf(body: &[u8], bytes_max: usize, now_unix_nanos: u64) -> Resu
     let walked = otlp::walk(body, &mut converter);
     check_size(converter.len(), bytes_max)?;
     walked.map_err(|(_, error)| error)?;
-    Ok(Converted {
+    Ok(ConvertedRequest {
         request: converter.request,
         cut: Vec::new(),
         skipped: converter.dropped.into_iter().collect(),

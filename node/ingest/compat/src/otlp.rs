@@ -8,7 +8,7 @@ use model::value::field;
 use model::{SpanId, TraceId};
 pub use query::value::{SpanKind, Status};
 
-use crate::{Converted, Error, Result, check_size};
+use crate::{ConvertedRequest, Error, Result, check_size};
 
 /// Memory of a resource or scope besides its own bytes, counted against the size limit.
 const GROUP_BYTES: usize = 128;
@@ -265,7 +265,7 @@ impl RequestBuilder {
     }
 
     /// Counts a part of a span that is left out, by its metric label.
-    pub fn count_cut(&mut self, reason: &'static str) {
+    pub fn count_truncation(&mut self, reason: &'static str) {
         *self.cut.entry(reason).or_default() += 1;
     }
 
@@ -282,18 +282,18 @@ impl RequestBuilder {
     }
 
     /// Errors: that of the first invalid span if none was valid, since the body is then probably in another format.
-    pub(crate) fn finish_valid(mut self) -> Result<Converted> {
+    pub(crate) fn finish_valid(mut self) -> Result<ConvertedRequest> {
         let skipped = match self.invalid.take() {
             Some((error, _)) if !self.has_valid => return Err(error),
             invalid => Vec::from_iter(invalid.map(|(_, count)| ("invalid_span", count))),
         };
-        Ok(Converted {
+        Ok(ConvertedRequest {
             skipped,
             ..self.finish()
         })
     }
 
-    pub fn finish(self) -> Converted {
+    pub fn finish(self) -> ConvertedRequest {
         let mut request = Vec::with_capacity(self.bytes);
         let scope_len = |(scope, spans): &(Vec<u8>, Vec<u8>)| field_len(scope.len()) + spans.len();
         for (resource, Groups { groups: scopes, .. }) in self.resources.groups {
@@ -309,7 +309,7 @@ impl RequestBuilder {
                 request.extend_from_slice(&scope.1);
             }
         }
-        Converted {
+        ConvertedRequest {
             request,
             cut: self.cut.into_iter().collect(),
             skipped: Vec::new(),

@@ -59,7 +59,7 @@ pub enum Plan {
     Traces {
         selection: Selection,
         each: TraceEncoder,
-        join: fn(Found) -> Result<Vec<u8>>,
+        join: fn(FoundTraces) -> Result<Vec<u8>>,
     },
 }
 
@@ -88,7 +88,7 @@ impl Plan {
         }
     }
 
-    pub(crate) fn traces(selection: Selection, each: TraceEncoder, join: fn(Found) -> Result<Vec<u8>>) -> Self {
+    pub(crate) fn traces(selection: Selection, each: TraceEncoder, join: fn(FoundTraces) -> Result<Vec<u8>>) -> Self {
         Self::Traces { selection, each, join }
     }
 
@@ -115,7 +115,7 @@ pub struct Search {
 
 /// The result of [`Plan::Traces`].
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct FoundTraces {
     /// Encoded, in the order of the selection.
     pub traces: Vec<Vec<u8>>,
     pub absent: Vec<TraceId>,
@@ -123,7 +123,7 @@ pub struct Found {
     pub warnings: Vec<String>,
 }
 
-impl Found {
+impl FoundTraces {
     /// The traces as the elements of a JSON array, between two pieces of text.
     pub(crate) fn json(&self, before: &str, after: &str) -> Vec<u8> {
         let mut out = Vec::from(before);

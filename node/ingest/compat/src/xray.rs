@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use wire::json::repaired;
 
 pub use self::segment::{from_document, parse_trace_id};
-use crate::{Converted, Error, Result};
+use crate::{ConvertedRequest, Error, Result};
 
 /// X-Ray itself accepts up to 64 KB.
 const DOCUMENT_BYTES_MAX: usize = 256 << 10;
@@ -25,7 +25,7 @@ const TARGET_INTERVAL_SECONDS: u64 = 10;
 const QUOTA_SECONDS: u64 = 300;
 
 /// A datagram: a header line, then one segment document.
-pub fn from_datagram(datagram: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_datagram(datagram: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     #[derive(Deserialize)]
     struct Header {
         format: String,
@@ -44,7 +44,7 @@ pub fn from_datagram(datagram: &[u8], bytes_max: usize) -> Result<Converted> {
 }
 
 /// The body of `POST /TraceSegments`. An invalid document is left out and listed for `UnprocessedTraceSegments`.
-pub fn from_request(body: &[u8], bytes_max: usize) -> Result<(Converted, Vec<Value>)> {
+pub fn from_request(body: &[u8], bytes_max: usize) -> Result<(ConvertedRequest, Vec<Value>)> {
     #[derive(Deserialize)]
     struct Request<'a> {
         #[serde(rename = "TraceSegmentDocuments", borrow)]
@@ -58,7 +58,7 @@ pub fn from_request(body: &[u8], bytes_max: usize) -> Result<(Converted, Vec<Val
     let body = repaired(body);
     let list = serde_json::from_str::<Request<'_>>(&body)?.documents;
     let documents = serde::Deserializer::deserialize_seq(list, Documents)?;
-    let (mut all, mut unprocessed) = (Converted::default(), Vec::new());
+    let (mut all, mut unprocessed) = (ConvertedRequest::default(), Vec::new());
     for document in documents {
         let document = repaired(document.as_bytes());
         match segment::convert(&document, bytes_max.saturating_sub(all.request.len())) {

@@ -60,12 +60,12 @@ pub struct Operation {
     /// The rates by which its silent roots are weighted.
     pub assumed: Schedule,
     /// Present from a change of the rate until its effect is known.
-    pub expected: Option<Expected>,
+    pub expected: Option<ExpectedRates>,
 }
 
 /// The traces per second that should arrive after a change of the rate.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Expected {
+pub struct ExpectedRates {
     if_followed: f64,
     if_ignored: f64,
 }
@@ -146,7 +146,7 @@ impl Operation {
         if rate != self.rate {
             let factor = rate / self.rate;
             let is_visible = factor.max(1.0 / factor) >= VISIBLE_FACTOR_MIN || !self.is_followed_silently;
-            self.expected = (is_visible && factor.is_normal() && arrived > 0.0).then(|| Expected {
+            self.expected = (is_visible && factor.is_normal() && arrived > 0.0).then(|| ExpectedRates {
                 if_followed: rounded(arrived * factor, 4),
                 if_ignored: rounded(arrived, 4),
             });
@@ -224,7 +224,7 @@ impl Operation {
     }
 }
 
-impl Expected {
+impl ExpectedRates {
     fn was_followed(self, arrived: f64) -> bool {
         let midpoint = (self.if_followed * self.if_ignored).sqrt();
         (arrived < midpoint) == (self.if_followed < midpoint)
@@ -254,13 +254,13 @@ impl Service {
 
 /// The probabilities that the SDKs of one service are given.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Served {
+pub struct ServedProbabilities {
     pub operations: BTreeMap<String, f64>,
     /// `None` if no strategy covers the other operations.
     pub others: Option<f64>,
 }
 
-impl Served {
+impl ServedProbabilities {
     /// `None` if no strategy applies to the service. An operation that is not known to exceed its target is sent in full.
     pub fn of(strategies: &[SamplingStrategy], service: &str, state: Option<&Service>) -> Option<Self> {
         let rate = |operation: Option<&str>| match goal_of(strategies, Some(service), operation)? {

@@ -31,12 +31,12 @@ const OBSOLETE_AFTER: u64 = 24 * 3_600 * SECOND;
 
 /// The settings `sampling` of one node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct NodeSampling {
     defaults: IngestSampling,
     tenants: BTreeMap<String, IngestSampling>,
 }
 
-impl Wanted {
+impl NodeSampling {
     pub fn of(limits: &LimitSettings) -> Self {
         let own = limits.tenants.iter();
         let own = own.filter_map(|(tenant, patch)| Some((tenant.clone(), patch.sampling.clone()?)));
@@ -69,7 +69,7 @@ impl Wanted {
 /// The inputs of one round.
 #[derive(Debug, Default)]
 pub struct Round {
-    pub wanted: Wanted,
+    pub wanted: NodeSampling,
     /// The spans that all nodes have received in the last minute, by tenant.
     pub spans_per_minute: BTreeMap<TenantId, u64>,
     /// Whether some traffic may be missing from those, as after a restart. No target then raises its rate.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use model::llm::duplicates::Span;
 use model::llm::recent::RecentCalls;
-use model::llm::{CACHE_WRITE, Step, Steps, Tally};
+use model::llm::{CACHE_WRITE, Step, Steps, TokenTally};
 
 use crate::label_sets::{LabelSets, Now, SetSize};
 use crate::memory::{Budgets, Reservation};
@@ -46,7 +46,7 @@ impl Deduplicator {
     }
 
     /// The contributions of the calls among the ascending `accepted` rows.
-    pub(crate) fn add(&mut self, slice: &Slice<'_>, steps: &Steps, accepted: &[u32]) -> Vec<(u32, Tally)> {
+    pub(crate) fn add(&mut self, slice: &Slice<'_>, steps: &Steps, accepted: &[u32]) -> Vec<(u32, TokenTally)> {
         let table = slice.table;
         let trace = |row: u32| table.traces()[table.trace()[row as usize] as usize];
         let is_accepted = |row: u32| accepted.binary_search(&row).is_ok();
@@ -90,7 +90,7 @@ impl TokenSets {
     pub(crate) fn count_tokens(
         &mut self,
         slice: &Slice<'_>,
-        (steps, calls): (&Steps, &[(u32, Tally)]),
+        (steps, calls): (&Steps, &[(u32, TokenTally)]),
         weights: &Weights,
         options: &Options,
         now: Now,

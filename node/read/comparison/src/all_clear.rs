@@ -6,7 +6,7 @@
 //! Invariant: no all-clear is given while [`AllClear::is_refuted`] holds for failures that no finding covers. The crates `rollouts`
 //! and `root_causes` choose the baseline, and tell what their findings cover.
 
-use counts::{Breakdown, Plan, Tally};
+use counts::{Breakdown, Plan, SpanTally};
 use model::weight::ONE;
 use query::source::TimeRange;
 
@@ -82,7 +82,7 @@ pub async fn pod_minutes<S: Store>(store: &S, service: &str, window: TimeRange) 
     listing.await
 }
 
-fn failures_of(tally: &Tally) -> Count {
+fn failures_of(tally: &SpanTally) -> Count {
     let succeeded = (
         tally.spans.saturating_sub(tally.failed),
         tally.weight.saturating_sub(tally.failed_weight),

@@ -49,7 +49,7 @@ impl Answer {
     /// An inconclusive answer; `message` gives the reason and the remedy.
     pub fn inconclusive(message: impl Into<String>) -> Self {
         let result = Outcome {
-            verdict: Verdict::Inconclusive,
+            verdict: ComparisonVerdict::Inconclusive,
             message: message.into(),
         };
         Self {
@@ -93,14 +93,14 @@ pub fn place(environment: &str, namespace: &str) -> Option<String> {
 /// The part of the answer that Argo Rollouts keeps.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
-    pub verdict: Verdict,
+    pub verdict: ComparisonVerdict,
     pub message: String,
 }
 
 /// A rollout passes or fails; a selection is different or the same; a window has changed or is the same.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verdict {
+pub enum ComparisonVerdict {
     Pass,
     Fail,
     Different,
@@ -110,7 +110,7 @@ pub enum Verdict {
     Inconclusive,
 }
 
-impl Verdict {
+impl ComparisonVerdict {
     /// The verdicts of `/api/compare`.
     pub const ALL: [Self; 5] = [Self::Pass, Self::Fail, Self::Different, Self::Same, Self::Inconclusive];
 

@@ -102,7 +102,7 @@ pub fn operation_is(name: &str) -> Option<String> {
         None => equals(field, name),
     });
     // A span with a longer name has no operation, and facts then have the beginning of that name.
-    let by_name = (name.len() > TEXT_BYTES_MAX || may_be_cut(name)).then(|| text_is("name", name));
+    let by_name = (name.len() > TEXT_BYTES_MAX || may_be_truncated(name)).then(|| text_is("name", name));
     Some(any_of(by_operation.chain(by_name)))
 }
 
@@ -123,7 +123,7 @@ pub fn name_is(name: &str) -> String {
 /// A wider condition for a name or a pattern in any field. It needs neither classification nor a regular expression, so a query
 /// may have many.
 pub fn may_be(field: &str, name: &str) -> String {
-    let Some(prefix) = pattern_prefix(name).or(may_be_cut(name).then_some(name)) else {
+    let Some(prefix) = pattern_prefix(name).or(may_be_truncated(name).then_some(name)) else {
         return equals(field, name);
     };
     let from = format!("{field} >= {}", Static::str(prefix));
@@ -138,12 +138,12 @@ fn pattern_prefix(name: &str) -> Option<&str> {
 }
 
 /// A cut falls between characters, so it may leave a few bytes less than the limit.
-pub fn may_be_cut(text: &str) -> bool {
+pub fn may_be_truncated(text: &str) -> bool {
     text.len() <= TEXT_BYTES_MAX && text.len() + CHAR_BYTES_MAX > TEXT_BYTES_MAX
 }
 
 fn text_is(field: &str, text: &str) -> String {
-    match may_be_cut(text) {
+    match may_be_truncated(text) {
         true => starts_with(field, text),
         false => equals(field, text),
     }

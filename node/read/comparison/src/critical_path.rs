@@ -25,7 +25,7 @@ pub struct Timing {
     pub kind: u64,
     /// Spans of one pod share a clock.
     pub pod: u64,
-    /// See [`classifier::Verdict::is_detached`].
+    /// See [`classifier::SpanClassification::is_detached`].
     pub is_detached: bool,
 }
 

@@ -23,14 +23,14 @@ use classifier::Role;
 use hashbrown::HashMap;
 use model::TraceId;
 use query::budget::Budget;
-use query::classification::Classified;
-use query::source::{Chunk, ColumnRef, Expected, TimeRange, TraceRows};
+use query::classification::ClassifiedTraces;
+use query::source::{Chunk, ColumnRef, ExpectedReads, TimeRange, TraceRows};
 use query::trace_reader::{Groups, NONE, TraceReader, TreeNode};
 use query::value::Static;
 use query::{Result, SearchPlan};
 use twox_hash::XxHash3_64;
 
-use crate::conditions::may_be_cut;
+use crate::conditions::may_be_truncated;
 use crate::facts::{Operation, Request, Requests, text};
 use crate::is_within;
 use crate::pods::Pod;
@@ -83,7 +83,7 @@ struct Extraction<'a> {
     starts: Vec<u64>,
     kinds: Vec<u64>,
     /// The verdicts on the traces that are read.
-    classified: Classified,
+    classified: ClassifiedTraces,
     /// The spans of all requests, with the first spans of their callees. A parent is a position within its request.
     spans: Vec<TreeNode>,
     /// By request: its part of `spans`.
@@ -105,11 +105,11 @@ pub(crate) fn extract(
     budget: &Budget,
 ) -> Result<Extracted> {
     let columns = [Pod::columns(), vec![ColumnRef::Start, ColumnRef::Kind, ColumnRef::Name]].concat();
-    chunk.expect(&Expected {
+    chunk.expect(&ExpectedReads {
         columns,
         traces: true,
         structure: true,
-        ..Expected::default()
+        ..ExpectedReads::default()
     })?;
     let reader = TraceReader::new(chunk, budget);
     let reader = if scan.cache_name().is_some() {
@@ -131,7 +131,7 @@ pub(crate) fn extract(
         kinds: Vec::new(),
         reader,
         spans: Vec::new(),
-        classified: Classified::default(),
+        classified: ClassifiedTraces::default(),
         extents: Vec::new(),
         parents: Vec::new(),
         repeats: Vec::new(),
@@ -330,7 +330,7 @@ impl Extraction<'_> {
         }
         let name = self.names.as_ref().map(|names| name_at(names, row));
         // A name with ids may be folded into a pattern, and no filter finds a span without an operation by its pattern.
-        Ok(name.filter(|name| may_be_cut(name) && conventions::name_pattern(name).is_none()))
+        Ok(name.filter(|name| may_be_truncated(name) && conventions::name_pattern(name).is_none()))
     }
 
     fn find_traces(&mut self, search: &SearchPlan, selected: TimeRange, roots: &[Operation]) -> Result<()> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::Scope;
 use query::SearchPlan;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Expected, TimeRange};
+use query::source::{Chunk, ColumnRef, ExpectedReads, TimeRange};
 use query::trace_reader::TraceReader;
 use query::value::Static;
 use twox_hash::XxHash3_64;
@@ -225,9 +225,9 @@ impl Inventory {
         budget: &Budget,
     ) -> query::Result<Self> {
         let columns = [Pod::columns(), vec![ColumnRef::Start, ColumnRef::Kind, ColumnRef::Name]].concat();
-        chunk.expect(&Expected {
+        chunk.expect(&ExpectedReads {
             columns,
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         let reader = TraceReader::new(chunk, budget);
         let reader = if is_cacheable { reader.uncached() } else { reader };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use query::SearchPlan;
 use query::source::TimeRange;
 
-use crate::answer::{Answer, Finding, Outcome, Split, Verdict, rounded};
+use crate::answer::{Answer, ComparisonVerdict, Finding, Outcome, Split, rounded};
 use crate::differences::{NEW_MIN, OLD_MIN, Rules, Subject, Thresholds, differences};
 use crate::facts::{Measure, Operation, Request};
 use crate::findings::findings;
@@ -118,13 +118,13 @@ impl Selection {
             [Split::Window, Split::Widened]
         };
         let first = self.compare(first, roots, sample, thresholds);
-        let is_same = first.result.verdict == Verdict::Same;
-        if first.result.verdict == Verdict::Different || (is_same && second == Split::Slowest) {
+        let is_same = first.result.verdict == ComparisonVerdict::Same;
+        if first.result.verdict == ComparisonVerdict::Different || (is_same && second == Split::Slowest) {
             return first;
         }
         let second = self.compare(second, roots, sample, thresholds);
         match (first.result.verdict, second.result.verdict) {
-            (_, Verdict::Different) | (Verdict::Inconclusive, Verdict::Same) => second,
+            (_, ComparisonVerdict::Different) | (ComparisonVerdict::Inconclusive, ComparisonVerdict::Same) => second,
             _ => first,
         }
     }
@@ -159,15 +159,15 @@ impl Selection {
         let compared = compared_share(&tables, is_compared);
         let (verdict, message) = match findings.first() {
             Some(Finding { message, .. }) if split == Split::Slowest => {
-                (Verdict::Different, format!("in the slowest 5 %, {message}"))
+                (ComparisonVerdict::Different, format!("in the slowest 5 %, {message}"))
             }
-            Some(finding) => (Verdict::Different, finding.message.clone()),
+            Some(finding) => (ComparisonVerdict::Different, finding.message.clone()),
             None if compared >= 0.5 => (
-                Verdict::Same,
+                ComparisonVerdict::Same,
                 "nothing changed: no difference is both large and more than chance".to_owned(),
             ),
             None => (
-                Verdict::Inconclusive,
+                ComparisonVerdict::Inconclusive,
                 format!(
                     "too few traces: a root needs {NEW_MIN} that are selected and {OLD_MIN} that are not; widen the window or the query"
                 ),

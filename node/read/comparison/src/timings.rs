@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use query::Result;
-use query::classification::Classified;
-use query::source::{Chunk, ColumnRef, Expected};
+use query::classification::ClassifiedTraces;
+use query::source::{Chunk, ColumnRef, ExpectedReads};
 use query::trace_reader::{NONE, TraceReader};
 
 use crate::critical_path::{CriticalPath, Timing};
@@ -28,11 +28,11 @@ impl Timings {
             vec![ColumnRef::Start, ColumnRef::Duration, ColumnRef::Kind],
         ]
         .concat();
-        chunk.expect(&Expected {
+        chunk.expect(&ExpectedReads {
             columns,
             traces: true,
             structure: true,
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         let resources = reader.resources(&Pod::keys())?;
         let pods = Vec::from_iter(resources.values.iter().map(|values| Pod::of(values)));
@@ -50,7 +50,7 @@ impl Timings {
         self.starts[row as usize]
     }
 
-    pub fn of(&self, row: u32, classified: &Classified) -> Timing {
+    pub fn of(&self, row: u32, classified: &ClassifiedTraces) -> Timing {
         let is_detached = classified.verdict(row).is_detached;
         let row = row as usize;
         Timing {
@@ -78,7 +78,11 @@ pub struct SpanTimes {
 /// By row. A trace's path begins at its root, or without one at the longest span whose parent is missing.
 ///
 /// Errors: as [`query::search_chunk`].
-pub fn span_times(chunk: &dyn Chunk, reader: &TraceReader<'_>, classified: &Classified) -> Result<Vec<SpanTimes>> {
+pub fn span_times(
+    chunk: &dyn Chunk,
+    reader: &TraceReader<'_>,
+    classified: &ClassifiedTraces,
+) -> Result<Vec<SpanTimes>> {
     let timings = Timings::read(chunk, reader)?;
     let timing_of = |row| timings.of(row, classified);
     let mut by_row = vec![SpanTimes::default(); chunk.row_count()];

@@ -132,6 +132,6 @@ pub struct Listing {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Single {
+pub struct GroupAnswer {
     pub group: Group,
 }

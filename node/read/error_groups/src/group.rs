@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::Range;
 
 use comparison::conditions::all_of;
-use counts::{Details, Series, Service, Table, Tally};
+use counts::{Details, Series, Service, SpanTally, Table};
 use hashbrown::HashMap;
 use model::weight::ONE;
 
@@ -75,7 +75,7 @@ impl Size {
 struct Found<'a> {
     name: Name<'a>,
     series: Vec<Series<'a>>,
-    total: Tally,
+    total: SpanTally,
     /// The weight of the occurrences that have failed a request.
     failing: u64,
     judgement: Option<Judgement>,
@@ -84,7 +84,7 @@ struct Found<'a> {
 
 impl<'a> Found<'a> {
     fn new(name: Name<'a>, series: Vec<Series<'a>>, window: &Window<'a>, history: &History<'a>) -> Self {
-        let mut total = Tally::default();
+        let mut total = SpanTally::default();
         series.iter().for_each(|series| total.add(&series.total()));
         let fails = |one: &&Series<'_>| one.key.kind != 0 || one.key.subject.as_ref().is_some_and(|of| of.is_request);
         let introduced_by = history.introduced_by(&name, &series);

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use counts::{Breakdown, DAY_MINUTES, Details, Plan, Scanning, Seen, Series, Table, Tally, Text};
+use counts::{Breakdown, DAY_MINUTES, Details, Plan, ScanPolicy, Series, SpanTally, StartRange, Table, Text};
 use hashbrown::HashMap;
 
 use crate::name::Name;
@@ -13,7 +13,7 @@ use crate::{GroupId, Status};
 
 /// The days of some series together, ascending.
 #[derive(Debug, Default)]
-struct Days(Vec<(u32, Tally)>);
+struct Days(Vec<(u32, SpanTally)>);
 
 impl Days {
     fn of(series: &[Series<'_>]) -> Self {
@@ -38,11 +38,11 @@ impl Days {
     }
 }
 
-fn seen_of(tally: &Tally) -> Option<&Seen> {
+fn seen_of(tally: &SpanTally) -> Option<&StartRange> {
     tally.details.as_ref()?.seen.as_ref()
 }
 
-fn day_of(tally: &Tally) -> Option<Day> {
+fn day_of(tally: &SpanTally) -> Option<Day> {
     seen_of(tally).map(|seen| Day {
         first: seen.first_unix_nanos,
         last: seen.last_unix_nanos,
@@ -144,7 +144,7 @@ impl<'a> History<'a> {
             service: window.service.clone(),
             environment: window.environment.clone(),
             merges_error_sites: true,
-            scanning: Scanning::Least,
+            scanning: ScanPolicy::Least,
             ..Plan::everything()
         }
     }
@@ -264,7 +264,7 @@ impl<'a> History<'a> {
         let releases = &self.service(name).releases;
         let named = |name: &str| releases.iter().find(|release| release.name == name);
         let release = named(first_release)?;
-        let is_of_earlier_release = |tally: &Tally| {
+        let is_of_earlier_release = |tally: &SpanTally| {
             let other = seen_of(tally).and_then(|seen| named(&seen.first_release));
             other.is_some_and(|other| other.start() < release.start())
         };
@@ -283,7 +283,7 @@ impl<'a> History<'a> {
     pub(crate) fn judge(
         &self,
         name: &Name<'a>,
-        in_window: &Tally,
+        in_window: &SpanTally,
         window: Range<u64>,
         is_introduced: bool,
     ) -> Option<Judgement> {
@@ -329,7 +329,7 @@ mod tests {
     }
 
     /// One error with this text on a day; without a text, one request.
-    fn cell(text: Option<&str>, day: u32) -> (Key, u32, Tally) {
+    fn cell(text: Option<&str>, day: u32) -> (Key, u32, SpanTally) {
         let subject = text.map(|text| Subject {
             text: text.into(),
             ..Subject::default()
@@ -339,12 +339,12 @@ mod tests {
             subject: subject.map(Arc::new),
             ..Key::default()
         };
-        let seen = Seen {
+        let seen = StartRange {
             first_unix_nanos: u64::from(day) * DAY,
             last_unix_nanos: u64::from(day) * DAY,
             first_release: "".into(),
         };
-        let mut tally = Tally::of_many(1, 0, true, model::weight::ONE);
+        let mut tally = SpanTally::of_many(1, 0, true, model::weight::ONE);
         tally.details.get_or_insert_default().seen = Some(seen);
         (key, day, tally)
     }
@@ -355,7 +355,12 @@ mod tests {
         let table = Table::from_iter(activity.chain(errors.iter().map(|(text, day)| cell(Some(text), *day))));
         let (last, ..) = cell(errors.last().map(|(text, _)| *text), 9);
         let history = History::new(&table, Some(3 * DAY - 1));
-        let judged = history.judge(&Name::of(&last).unwrap(), &Tally::default(), 9 * DAY..10 * DAY, false);
+        let judged = history.judge(
+            &Name::of(&last).unwrap(),
+            &SpanTally::default(),
+            9 * DAY..10 * DAY,
+            false,
+        );
         judged.unwrap().status
     }
 

@@ -21,7 +21,7 @@ mod selection;
 mod status;
 mod text_filter;
 
-pub use answer::{Endpoint, Example, Exception, Group, Listing, Single, Status, StatusCounts};
+pub use answer::{Endpoint, Example, Exception, Group, GroupAnswer, Listing, Status, StatusCounts};
 pub use fingerprint::GroupingVersion;
 pub use group::{GroupId, Window, find, list, sole_environments};
 pub use history::History;

@@ -85,8 +85,8 @@ async fn merge(node: &Node) {
         metrics: Arc::default(),
     })
     .unwrap();
-    while let Some(claim) = compactor.next() {
-        compactor.merge(claim, compactor.merger()).await.unwrap();
+    while let Some(reservation) = compactor.next() {
+        compactor.merge(reservation, compactor.merger()).await.unwrap();
     }
 }
 

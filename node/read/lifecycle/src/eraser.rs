@@ -19,7 +19,7 @@ use model::{BlockId, TenantId, TraceId};
 use parking_lot::Mutex;
 use search::error::chain;
 use seeded_bugs::SeededBug;
-use shard::compaction::{Claim, Compactor};
+use shard::compaction::{Compactor, MergeReservation};
 use shard::deletion::retention::Safeguards;
 use shard::deletion::retention::waits::{self, WaitKey, Waits};
 use shard::jobs::{JobRunner, JobSpec, TRACES_MAX};
@@ -62,10 +62,10 @@ struct Matches {
     by_cause: BTreeMap<Cause, Vec<TraceId>>,
 }
 
-/// A claimed block and the traces to erase from it.
+/// A reserved block and the traces to erase from it.
 #[derive(Debug)]
 pub struct Erasure {
-    claim: Claim,
+    reservation: MergeReservation,
     matches: Matches,
 }
 
@@ -225,21 +225,21 @@ impl Eraser {
         !self.queue.lock().is_empty()
     }
 
-    /// Claims the newest listed block.
+    /// Reserves the newest listed block.
     pub fn next_planned(&self, compactor: &Compactor) -> Option<Erasure> {
         std::iter::from_fn(|| self.queue.lock().pop_last()).find_map(|((_, block), matches)| {
-            let claim = compactor.claim(block)?;
-            Some(Erasure { claim, matches })
+            let reservation = compactor.reserve(block)?;
+            Some(Erasure { reservation, matches })
         })
     }
 
-    /// Has `runner` rewrite the claimed block, and commits the result.
+    /// Has `runner` rewrite the reserved block, and commits the result.
     ///
     /// Cancel: the block stays as it is, and the next round lists it again.
     pub async fn erase(&self, host: &dyn Host, compactor: &Compactor, runner: &dyn JobRunner, erasure: Erasure) {
-        let Erasure { claim, matches } = erasure;
-        let (tenant, block) = (claim.job().tenant.clone(), claim.job().inputs[0].id);
-        match rewrite(host, compactor, runner, claim, &matches).await {
+        let Erasure { reservation, matches } = erasure;
+        let (tenant, block) = (reservation.job().tenant.clone(), reservation.job().inputs[0].id);
+        match rewrite(host, compactor, runner, reservation, &matches).await {
             Ok(None) => {}
             Ok(Some(_)) if matches.traces.is_empty() => {
                 tracing::debug!(%tenant, %block, "moved a block out of a partly used object");
@@ -266,10 +266,10 @@ async fn rewrite(
     host: &dyn Host,
     compactor: &Compactor,
     runner: &dyn JobRunner,
-    claim: Claim,
+    reservation: MergeReservation,
     matches: &Matches,
 ) -> shard::Result<Option<u64>> {
-    let (tenant, catalog) = (claim.job().tenant.clone(), host.catalog());
+    let (tenant, catalog) = (reservation.job().tenant.clone(), host.catalog());
     let is_allowed = || {
         let erase = host.limits().erase_rules(tenant.as_str());
         matches.queries.iter().all(|query| erase.contains(query))
@@ -279,7 +279,7 @@ async fn rewrite(
         return Ok(None);
     }
     let job = JobSpec::Erase {
-        block: claim.job().inputs[0].id,
+        block: reservation.job().inputs[0].id,
         traces: Arc::clone(&matches.traces),
         erase: matches.queries.to_vec(),
     };
@@ -291,7 +291,7 @@ async fn rewrite(
     }
     // The rules may have changed while the job ran.
     match is_allowed() {
-        true => compactor.commit_rewrite(claim, output).await,
+        true => compactor.commit_rewrite(reservation, output).await,
         false => Ok(None),
     }
 }

@@ -68,7 +68,7 @@ pub struct MatchedTimes {
 
 /// The traces that one query hides.
 #[derive(Debug, Clone, Default)]
-pub struct Hiding {
+pub struct HiddenTraces {
     /// Ascending.
     pub traces: Arc<[TraceId]>,
     /// The `erase` rules that found them.
@@ -79,7 +79,7 @@ pub struct Hiding {
     pub is_lost: bool,
 }
 
-impl Hiding {
+impl HiddenTraces {
     fn of(findings: &Findings, incomplete: Option<&str>) -> Self {
         Self {
             traces: Arc::clone(&findings.traces),
@@ -203,25 +203,25 @@ impl Erasures {
     }
 
     /// The first half of [`Erasures::hide`], for a snapshot that other nodes help to take.
-    pub fn hiding(&self, tenant: &TenantId, limits: &LimitSettings) -> Hiding {
+    pub fn hiding(&self, tenant: &TenantId, limits: &LimitSettings) -> HiddenTraces {
         let (queries, loss) = (limits.erase_rules(tenant.as_str()), self.loss(tenant));
         if queries.is_empty() || loss.is_some() {
-            return Hiding {
+            return HiddenTraces {
                 gap: loss.map(str::to_owned),
                 is_lost: loss.is_some(),
-                ..Hiding::default()
+                ..HiddenTraces::default()
             };
         }
         let findings = self.0.lock().findings.get(tenant).cloned().unwrap_or_default();
-        let hiding = Hiding::of(&findings, incomplete(Some(&findings), &queries));
-        Hiding {
+        let hiding = HiddenTraces::of(&findings, incomplete(Some(&findings), &queries));
+        HiddenTraces {
             rules: queries,
             ..hiding
         }
     }
 
     /// The second half of [`Erasures::hide`].
-    pub fn apply(&self, hiding: Hiding, snapshot: &mut Snapshot) {
+    pub fn apply(&self, hiding: HiddenTraces, snapshot: &mut Snapshot) {
         (snapshot.hidden, snapshot.hidden_by) = (hiding.traces, hiding.rules);
         if let Some(gap) = hiding.gap.filter(|_| !snapshot.is_empty()) {
             self.add_tenant(&snapshot.tenant);
@@ -231,10 +231,10 @@ impl Erasures {
 
     /// This node's findings, for another node's query that hides the matches of `rules`. `None` until this node has
     /// searched all blocks for those rules.
-    pub fn found_by(&self, tenant: &TenantId, rules: &[String]) -> Option<Hiding> {
+    pub fn found_by(&self, tenant: &TenantId, rules: &[String]) -> Option<HiddenTraces> {
         let findings = Arc::clone(self.0.lock().findings.get(tenant)?);
         let is_known = findings.is_searched && rules.iter().all(|rule| findings.queries.contains(rule));
-        is_known.then(|| Hiding::of(&findings, findings.problem.as_deref()))
+        is_known.then(|| HiddenTraces::of(&findings, findings.problem.as_deref()))
     }
 
     /// The tenants that have an `erase`, among the `stored` tenants, the tenants named in the limits, and the tenants

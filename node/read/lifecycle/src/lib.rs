@@ -60,7 +60,7 @@ use shard::indexes::long_traces::LongTraces;
 
 pub use self::archive::ArchiveMatches;
 pub use self::eraser::{Eraser, Erasure};
-pub use self::erasures::{ErasureStatus, Erasures, Hiding, MatchedTimes};
+pub use self::erasures::{ErasureStatus, Erasures, HiddenTraces, MatchedTimes};
 pub use self::jobs::RuleJobs;
 pub use self::scanner::Scanner;
 pub use self::thinner::Thinner;

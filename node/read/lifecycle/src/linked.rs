@@ -14,7 +14,7 @@ use model::TraceId;
 use search::queries::linked::linked_from;
 use search::queries::select::Target;
 use search::snapshot::Snapshot;
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use crate::kept::KeepRules;
 use crate::{HOUR_NANOS, Host, sorted};
@@ -140,7 +140,7 @@ impl Key for LinkedKey {
         size_of_val(&**traces)
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.block)
     }
 }

@@ -16,7 +16,7 @@ const TRACES_PER_JOB: usize = TRACES_MAX / 2;
 const JOBS_IN_FLIGHT: usize = 16;
 
 /// The traces that a block may hold, ascending, or why that is unknown. Empty only if it holds none.
-pub(crate) type Held = Result<Vec<TraceId>, String>;
+pub(crate) type HeldTraces = Result<Vec<TraceId>, String>;
 
 /// Probes `records`, blocks of `tenant` in ascending order of their ids, for `traces`. The results are in that order.
 pub(crate) async fn probe(
@@ -25,8 +25,8 @@ pub(crate) async fn probe(
     tenant: &TenantId,
     records: &[Arc<BlockRecord>],
     traces: &Arc<[TraceId]>,
-) -> Vec<Held> {
-    let mut held: Vec<Held> = vec![Ok(Vec::new()); records.len()];
+) -> Vec<HeldTraces> {
+    let mut held: Vec<HeldTraces> = vec![Ok(Vec::new()); records.len()];
     if records.is_empty() {
         return held;
     }
@@ -45,7 +45,7 @@ pub(crate) async fn probe(
             probe_batch(runner, view, batch, Arc::clone(&traces))
         });
         let jobs: Vec<_> = jobs.collect();
-        let found: Vec<Held> = stream::iter(jobs).buffered(JOBS_IN_FLIGHT).concat().await;
+        let found: Vec<HeldTraces> = stream::iter(jobs).buffered(JOBS_IN_FLIGHT).concat().await;
         for (at, found) in positions.into_iter().zip(found) {
             match (&mut held[at], found) {
                 (Ok(known), Ok(more)) => known.extend(more),
@@ -63,7 +63,7 @@ async fn probe_batch(
     view: &CatalogView,
     records: Vec<Arc<BlockRecord>>,
     traces: Arc<[TraceId]>,
-) -> Vec<Held> {
+) -> Vec<HeldTraces> {
     let mut held = Vec::with_capacity(records.len());
     while held.len() < records.len() {
         let job = JobSpec::Probe {

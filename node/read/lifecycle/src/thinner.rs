@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use search::error::chain;
 use seeded_bugs::SeededBug;
 use settings::{LimitSettings, Limits};
-use shard::compaction::{Claim, Compactor};
+use shard::compaction::{Compactor, MergeReservation};
 use shard::deletion::retention::Safeguards;
 use shard::deletion::retention::waits::{self, WaitKey};
 use shard::indexes::long_traces::oldest_unjoined;
@@ -255,18 +255,24 @@ impl Thinner {
         !self.state.lock().due.is_empty()
     }
 
-    /// Claims the next block that is due.
-    pub fn next_planned(&self, compactor: &Compactor) -> Option<Claim> {
-        std::iter::from_fn(|| self.state.lock().due.pop()).find_map(|record| compactor.claim(record.id))
+    /// Reserves the next block that is due.
+    pub fn next_planned(&self, compactor: &Compactor) -> Option<MergeReservation> {
+        std::iter::from_fn(|| self.state.lock().due.pop()).find_map(|record| compactor.reserve(record.id))
     }
 
-    /// Has `runner` thin the claimed block, and commits the result.
+    /// Has `runner` thin the reserved block, and commits the result.
     ///
     /// Cancel: the block stays as it is, and the next round lists it again.
     #[boxed::future]
-    pub async fn thin(&self, host: &dyn Host, compactor: &Compactor, runner: &dyn JobRunner, claim: Claim) {
-        let record = Arc::clone(&claim.job().inputs[0]);
-        match self.try_thin(host, compactor, runner, claim).await {
+    pub async fn thin(
+        &self,
+        host: &dyn Host,
+        compactor: &Compactor,
+        runner: &dyn JobRunner,
+        reservation: MergeReservation,
+    ) {
+        let record = Arc::clone(&reservation.job().inputs[0]);
+        match self.try_thin(host, compactor, runner, reservation).await {
             Ok(None) => {}
             Ok(Some(removed)) => {
                 tracing::info!(tenant = %record.tenant, block = %record.id, traces = record.traces, removed, "thinned a block");
@@ -286,9 +292,9 @@ impl Thinner {
         host: &dyn Host,
         compactor: &Compactor,
         runner: &dyn JobRunner,
-        claim: Claim,
+        reservation: MergeReservation,
     ) -> anyhow::Result<Option<u64>> {
-        let (record, catalog) = (Arc::clone(&claim.job().inputs[0]), host.catalog());
+        let (record, catalog) = (Arc::clone(&reservation.job().inputs[0]), host.catalog());
         let tenant = record.tenant.as_str();
         // The rules of the plan: newer ones have not passed its safeguards.
         let limits = self.rules.lock().limits.of(tenant);
@@ -307,10 +313,10 @@ impl Thinner {
             return Ok(None);
         }
         if let Some(other) = split_traces::block_to_merge_with(host, &record).await? {
-            drop(claim);
+            drop(reservation);
             // A later round lists the merged block, or this one again if the other was busy.
-            if let Some(claim) = compactor.claim_merge([record, other]) {
-                Box::pin(compactor.merge(claim, runner)).await?;
+            if let Some(reservation) = compactor.reserve_merge([record, other]) {
+                Box::pin(compactor.merge(reservation, runner)).await?;
             }
             return Ok(None);
         }
@@ -343,7 +349,7 @@ impl Thinner {
         }
         // Rules and safeguards may have changed while the job ran.
         match is_allowed() {
-            true => Ok(compactor.commit_rewrite(claim, output).await?),
+            true => Ok(compactor.commit_rewrite(reservation, output).await?),
             false => Ok(None),
         }
     }

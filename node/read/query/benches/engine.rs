@@ -14,7 +14,7 @@ use std::time::Instant;
 use model::column::{Column, ColumnCow, ColumnView, Dict, OwnedValues};
 use model::{Scope, TraceId, Value};
 use query::budget::Budget;
-use query::metrics::{Elsewhere, Intervals, MetricsPlan, MetricsRequest, metrics_chunk};
+use query::metrics::{Intervals, MetricsPlan, MetricsRequest, SplitTraceTest, metrics_chunk};
 use query::source::{Chunk, ColumnRead, ColumnRef, Preorder, TimeRange, TraceRows};
 use query::{Result, SearchPlan, SearchRequest, search_chunk};
 
@@ -263,7 +263,7 @@ fn main() {
     .unwrap();
     let (nanos, found) = nanos_per_span(|| {
         let seen = RefCell::new(HashSet::new());
-        let elsewhere = Elsewhere {
+        let elsewhere = SplitTraceTest {
             is_split: &|_| true,
             are_first: &|spans| spans.iter().map(|span| seen.borrow_mut().insert(*span)).collect(),
         };

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use classifier::{
     Attribute, Call, Classifier, Conditions, Effects, Extent, NO_PARENT, Overrides, Peer, PeerType, Rule, RuleRole,
-    RuleText, Rules, Source, Span, Verdict, peer_label,
+    RuleText, Rules, Source, Span, SpanClassification, peer_label,
 };
 use counts::definitions::SERVICE_KEYS;
 use model::{Scope, ValueRef};
 
 use crate::error::Result;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Expected};
+use crate::source::{Chunk, ColumnRef, ExpectedReads};
 use crate::trace_reader::{NONE, TraceReader};
 use crate::value::Static;
 use crate::{impl_codec, impl_enum_codec};
@@ -23,16 +23,16 @@ const SKIPPED_ROW_BYTES: usize = 48;
 
 /// The verdicts on some traces of a chunk.
 #[derive(Debug)]
-pub struct Classified {
+pub struct ClassifiedTraces {
     pub(crate) classifier: Classifier,
-    verdicts: Vec<Verdict>,
+    verdicts: Vec<SpanClassification>,
     /// By row: an index into `verdicts`, or [`NONE`].
     positions: Vec<u32>,
     /// By index into `verdicts`.
     rows: Vec<u32>,
 }
 
-impl Default for Classified {
+impl Default for ClassifiedTraces {
     fn default() -> Self {
         Self {
             classifier: Classifier::new(Arc::default()),
@@ -43,10 +43,10 @@ impl Default for Classified {
     }
 }
 
-impl Classified {
+impl ClassifiedTraces {
     /// The default for a row of another trace.
     #[inline]
-    pub fn verdict(&self, row: u32) -> Verdict {
+    pub fn verdict(&self, row: u32) -> SpanClassification {
         let verdict = self
             .positions
             .get(row as usize)
@@ -74,12 +74,12 @@ impl Classified {
         self.classifier.text(self.verdict(row).operation.text)
     }
 
-    /// The row of [`Verdict::outer_layer`].
+    /// The row of [`SpanClassification::outer_layer`].
     pub fn outer_layer(&self, row: u32) -> Option<u32> {
         Some(self.rows[self.verdict(row).outer_layer? as usize])
     }
 
-    /// The row of [`Verdict::statement_at`].
+    /// The row of [`SpanClassification::statement_at`].
     pub fn statement_row(&self, row: u32) -> Option<u32> {
         Some(self.rows[self.verdict(row).statement_at? as usize])
     }
@@ -91,7 +91,7 @@ impl Classified {
 }
 
 /// The classifier's input.
-pub(crate) struct Presented {
+pub(crate) struct ClassifierInput {
     pub(crate) spans: Vec<Span>,
     /// By row: an index into `spans`, or [`NONE`].
     pub(crate) positions: Vec<u32>,
@@ -123,33 +123,33 @@ pub(crate) fn possible_attributes<'r>(
 }
 
 /// The reads that [`TraceReader::present`] makes for most traces.
-pub(crate) fn expected_for(attributes: &[Attribute<'_>]) -> Expected {
+pub(crate) fn expected_for(attributes: &[Attribute<'_>]) -> ExpectedReads {
     use ColumnRef::{Duration, InstrumentationName, Kind, Name, Start, Status};
     let mut columns = vec![Start, Duration, Kind, Status, Name, InstrumentationName];
     columns.extend(SERVICE_KEYS.map(|key| ColumnRef::Attribute(Scope::Resource, key.into())));
     let usual = attributes.iter().filter(|attribute| !attribute.is_rarely_needed());
     columns.extend(usual.map(column_of));
-    Expected {
+    ExpectedReads {
         columns,
         traces: true,
         structure: true,
-        ..Expected::default()
+        ..ExpectedReads::default()
     }
 }
 
 impl TraceReader<'_> {
     /// Classifies these traces by the budget's rules. Each is taken to be whole.
-    pub fn classify(&self, ordinals: &[u32]) -> Result<Classified> {
+    pub fn classify(&self, ordinals: &[u32]) -> Result<ClassifiedTraces> {
         self.classify_by(self.ctx.budget.rules(), ordinals)
     }
 
     /// [`TraceReader::classify`] by other rules.
-    pub fn classify_by(&self, rules: Arc<Rules>, ordinals: &[u32]) -> Result<Classified> {
+    pub fn classify_by(&self, rules: Arc<Rules>, ordinals: &[u32]) -> Result<ClassifiedTraces> {
         let mut classifier = Classifier::new(Arc::clone(&rules));
         if ordinals.is_empty() {
-            return Ok(Classified {
+            return Ok(ClassifiedTraces {
                 classifier,
-                ..Classified::default()
+                ..ClassifiedTraces::default()
             });
         }
         let attributes = self.expect_attributes(&rules, Extent::All, Vec::new())?;
@@ -170,13 +170,13 @@ impl TraceReader<'_> {
             let entry = &mut service_of_row[*row as usize];
             *entry = services[*entry as usize];
         }
-        let Presented { spans, positions } =
+        let ClassifierInput { spans, positions } =
             self.present(&mut classifier, ordinals, &service_of_row, Extent::All, &attributes)?;
         let mut rows_by_position = vec![NONE; spans.len()];
         for row in rows {
             rows_by_position[positions[row as usize] as usize] = row;
         }
-        Ok(Classified {
+        Ok(ClassifiedTraces {
             verdicts: classifier.classify(&spans),
             classifier,
             positions,
@@ -218,9 +218,9 @@ impl TraceReader<'_> {
         service_of_row: &[u32],
         extent: Extent,
         possible: &[Attribute<'_>],
-    ) -> Result<Presented> {
+    ) -> Result<ClassifierInput> {
         let mut rows = self.rows_of(ordinals)?;
-        let Presented { mut spans, positions } = self.trees(ordinals, &rows, service_of_row)?;
+        let ClassifierInput { mut spans, positions } = self.trees(ordinals, &rows, service_of_row)?;
         let position = |row: u32| positions[row as usize] as usize;
         let mut codes = vec![NONE; spans.len()];
         let names = self.values(&ColumnRef::Name, &rows, &mut |row, code| codes[position(row)] = code)?;
@@ -254,11 +254,11 @@ impl TraceReader<'_> {
                 spans[position(row)].has_links = true
             })?;
         }
-        Ok(Presented { spans, positions })
+        Ok(ClassifierInput { spans, positions })
     }
 
     /// The spans without their texts and attributes.
-    fn trees(&self, ordinals: &[u32], rows: &[u32], service_of_row: &[u32]) -> Result<Presented> {
+    fn trees(&self, ordinals: &[u32], rows: &[u32], service_of_row: &[u32]) -> Result<ClassifierInput> {
         let starts = self.numbers_at(&ColumnRef::Start, rows)?;
         let durations = self.numbers_at(&ColumnRef::Duration, rows)?;
         let kinds = self.numbers_at(&ColumnRef::Kind, rows)?;
@@ -299,7 +299,7 @@ impl TraceReader<'_> {
                 });
             }
         }
-        Ok(Presented { spans, positions })
+        Ok(ClassifierInput { spans, positions })
     }
 }
 

@@ -26,7 +26,7 @@ use crate::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket
 use crate::metrics::{Intervals, MetricsPartial, MetricsRequest};
 use crate::source::TimeRange;
 use crate::value::{SpanKind, Static, Status};
-use crate::{Inspected, Marks, SearchRequest, SplitCandidate};
+use crate::{InspectedCounts, Marks, SearchRequest, SplitCandidate};
 
 /// The bytes are invalid, or were written by a newer version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -379,7 +379,7 @@ impl_newtype_codec!(Marks, GroupKey, LogIndex, ShardId, Generation);
 impl_codec! {
     ExemplarTraces { most, hashes }
     TimeRange { start_unix_nanos, end_unix_nanos }
-    Inspected { spans, traces }
+    InspectedCounts { spans, traces }
     SplitCandidate { trace_id, start_unix_nanos, marks }
     Root { service, name }
     ServiceStats { span_count, error_count }

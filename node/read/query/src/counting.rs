@@ -5,12 +5,12 @@ use std::sync::Arc;
 use classifier::{CLIENT, Classifier, SERVER};
 use counts::definitions::resource_keys;
 use counts::{
-    Breakdown, Counter, Counts, ExactSteps, Observation, Plan, RulesId, Scanning, Table, TextPass, TextSource,
+    Breakdown, Counter, Counts, ExactSteps, Observation, Plan, RulesId, ScanPolicy, Table, TextPass, TextSource,
 };
 use model::{ByteReader, Scope, SpanId, TraceId};
 
 use crate::budget::{Budget, Reservation};
-use crate::classification::{Presented, ROW_BYTES, values_of};
+use crate::classification::{ClassifierInput, ROW_BYTES, values_of};
 use crate::codec::{Codec, Malformed};
 use crate::error::Result;
 use crate::source::{Chunk, ColumnRef, TimeRange};
@@ -168,7 +168,7 @@ fn may_count(plan: &Plan, name: &Static) -> bool {
 }
 
 /// By position: whether the span matches, or is the client span of a server span that does. `matches` is by row.
-fn with_callers(matches: &[bool], Presented { spans, positions }: &Presented) -> Vec<bool> {
+fn with_callers(matches: &[bool], ClassifierInput { spans, positions }: &ClassifierInput) -> Vec<bool> {
     let mut is_selected = vec![false; spans.len()];
     for (position, _) in positions
         .iter()
@@ -236,7 +236,7 @@ impl Codec for Plan {
             peers: Codec::read(from)?,
             needs_same_rules: Codec::read(from)?,
             merges_error_sites: false,
-            scanning: Scanning::Usual,
+            scanning: ScanPolicy::Usual,
         })
     }
 }

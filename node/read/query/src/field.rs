@@ -227,7 +227,7 @@ impl Intrinsic {
         self.reads_step() || self.is_inherited()
     }
 
-    /// Whether the value is a part of the span's [`classifier::Verdict`].
+    /// Whether the value is a part of the span's [`classifier::SpanClassification`].
     pub(crate) fn is_classified(self) -> bool {
         matches!(self.source(), Source::Verdict(_) | Source::ErrorOrigin)
     }

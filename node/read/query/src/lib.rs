@@ -84,7 +84,7 @@ mod walk;
 pub mod words;
 
 pub use engine::pipeline::Marks;
-pub use engine::search::{ChunkFinds, Find, Finds, Inspected, SplitCandidate, search_chunk};
+pub use engine::search::{ChunkFinds, Find, Finds, InspectedCounts, SplitCandidate, search_chunk};
 pub use error::{Error, Kind, Result};
 pub use lenient::parse_lenient;
 pub use lex::counted_bytes;
@@ -216,6 +216,6 @@ pub fn show_finds(
 }
 
 /// The parts of a preorder chunk that [`show_finds`] will read, for prefetching.
-pub fn expected_of_finds() -> source::Expected {
+pub fn expected_of_finds() -> source::ExpectedReads {
     engine::search::expected_of_finds(true)
 }

@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use model::{SpanId, TraceId};
 
-pub use self::collect::Collected;
-pub use self::resolve::{Bounds, DISTANCE_NANOS, Resolved, ends_of, resolve};
+pub use self::collect::CollectedLinks;
+pub use self::resolve::{Bounds, DISTANCE_NANOS, ResolvedLinks, ends_of, resolve};
 use crate::ast::{Query, SpansetExpr, SpansetOp};
 use crate::codec::{Codec, Malformed};
 use crate::field::{Field, Intrinsic, Name};

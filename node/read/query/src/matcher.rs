@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::HashSet;
 
-use model::column::{Verdict, slice_at};
+use model::column::{FilterOutcome, slice_at};
 
 use crate::error::Result;
 use crate::interrupt;
@@ -160,16 +160,16 @@ impl Matcher {
     }
 
     /// The verdict for all integers from `first` to `last`.
-    pub fn accepts_range(&self, first: i64, last: i64) -> Verdict {
+    pub fn accepts_range(&self, first: i64, last: i64) -> FilterOutcome {
         if let Matcher::Compare(op, Static::Str(text)) = self {
             return match (number(text), op) {
                 (Some(literal), _) => Matcher::Compare(*op, literal).accepts_range(first, last),
-                (None, CompareOp::Ne) => Verdict::Yes,
-                (None, _) => Verdict::No,
+                (None, CompareOp::Ne) => FilterOutcome::Yes,
+                (None, _) => FilterOutcome::No,
             };
         }
         if self.rejects_integers() || (self.outgrows(first) && self.outgrows(last)) {
-            return Verdict::No;
+            return FilterOutcome::No;
         }
         let at_first = self.accepts_int(first);
         let is_constant = match self {
@@ -181,9 +181,9 @@ impl Matcher {
             _ => false,
         };
         match (is_constant, at_first) {
-            (true, true) => Verdict::Yes,
-            (true, false) => Verdict::No,
-            (false, _) => Verdict::Unsure,
+            (true, true) => FilterOutcome::Yes,
+            (true, false) => FilterOutcome::No,
+            (false, _) => FilterOutcome::Unsure,
         }
     }
 

@@ -53,7 +53,7 @@ pub use finish::{AdvisedSeries, Series, SeriesExemplar, SeriesSet};
 pub use partial::MetricsPartial;
 use weight::Sampling;
 
-pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk, metrics_chunk_at, metrics_chunk_joining};
+pub use scan::{ChunkMetrics, SpanKey, SplitTraceTest, metrics_chunk, metrics_chunk_at, metrics_chunk_joining};
 
 /// The time intervals of a metrics query, one per sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

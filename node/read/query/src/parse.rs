@@ -91,7 +91,7 @@ impl Node {
 }
 
 /// The final stage of a pipeline.
-enum Tail {
+enum FinalStage {
     Spansets,
     Scalar(ScalarExpr),
     Metrics(MetricsExpr),
@@ -236,9 +236,9 @@ impl<'t, 'a> Parser<'t, 'a> {
     fn query(&mut self) -> Result<Query> {
         let (stages, tail) = self.pipe()?;
         let body = match tail {
-            Tail::Spansets => Body::Search(Pipeline { stages }),
-            Tail::Metrics(metrics) => Body::Metrics(metrics),
-            Tail::Scalar(_) => return self.unexpected("a comparison, as in count() > 2"),
+            FinalStage::Spansets => Body::Search(Pipeline { stages }),
+            FinalStage::Metrics(metrics) => Body::Metrics(metrics),
+            FinalStage::Scalar(_) => return self.unexpected("a comparison, as in count() > 2"),
         };
         let hints = if self.eat_word("with") {
             self.hints()?
@@ -334,7 +334,7 @@ impl<'t, 'a> Parser<'t, 'a> {
     }
 
     /// Stages separated by `|`, up to the first token that starts no stage.
-    fn pipe(&mut self) -> Result<(Vec<Stage>, Tail)> {
+    fn pipe(&mut self) -> Result<(Vec<Stage>, FinalStage)> {
         let mut stages = Vec::new();
         loop {
             self.count_stage()?;
@@ -350,7 +350,7 @@ impl<'t, 'a> Parser<'t, 'a> {
                     let spans = Pipeline { stages };
                     return Ok((
                         Vec::new(),
-                        Tail::Metrics(MetricsExpr::Pipeline { spans, first, second }),
+                        FinalStage::Metrics(MetricsExpr::Pipeline { spans, first, second }),
                     ));
                 }
                 if let Some(stage) = self.word_stage(word, stages.is_empty())? {
@@ -358,7 +358,7 @@ impl<'t, 'a> Parser<'t, 'a> {
                     if self.eat(Sym::Pipe) {
                         continue;
                     }
-                    return Ok((stages, Tail::Spansets));
+                    return Ok((stages, FinalStage::Spansets));
                 }
             }
             let start = self.token().start;
@@ -367,7 +367,7 @@ impl<'t, 'a> Parser<'t, 'a> {
                 Node::Filter(filter) => stages.push(Stage::Scalar(filter)),
                 Node::Scalar(scalar) => {
                     if stages.is_empty() || has_aggregate(&scalar) {
-                        return Ok((stages, Tail::Scalar(scalar)));
+                        return Ok((stages, FinalStage::Scalar(scalar)));
                     }
                     return self.fail_at(
                         start,
@@ -380,11 +380,11 @@ impl<'t, 'a> Parser<'t, 'a> {
                     }
                     let second = self.second_stages(series_type(&metrics))?;
                     let metrics = staged(metrics, second);
-                    return Ok((stages, Tail::Metrics(metrics)));
+                    return Ok((stages, FinalStage::Metrics(metrics)));
                 }
             }
             if !self.eat(Sym::Pipe) {
-                return Ok((stages, Tail::Spansets));
+                return Ok((stages, FinalStage::Spansets));
             }
         }
     }
@@ -576,10 +576,10 @@ impl<'t, 'a> Parser<'t, 'a> {
     fn bracketed(&mut self) -> Result<Node> {
         let (mut stages, tail) = self.pipe()?;
         Ok(match tail {
-            Tail::Metrics(metrics) => Node::Metrics(metrics),
-            Tail::Scalar(scalar) if stages.is_empty() => Node::Scalar(scalar),
-            Tail::Scalar(scalar) => Node::Scalar(ScalarExpr::Pipeline(Pipeline { stages }, scalar.into())),
-            Tail::Spansets => match (stages.pop(), stages.is_empty()) {
+            FinalStage::Metrics(metrics) => Node::Metrics(metrics),
+            FinalStage::Scalar(scalar) if stages.is_empty() => Node::Scalar(scalar),
+            FinalStage::Scalar(scalar) => Node::Scalar(ScalarExpr::Pipeline(Pipeline { stages }, scalar.into())),
+            FinalStage::Spansets => match (stages.pop(), stages.is_empty()) {
                 // Brackets around one spanset only group.
                 (Some(Stage::Spanset(expr)), true) => Node::Spanset(expr),
                 (last, _) => {

@@ -288,7 +288,8 @@ pub(crate) fn may_match_field(field: &Field, matcher: &Matcher, chunk: &dyn Chun
         _ => None,
     };
     if let Some(longest) = longest {
-        return matcher.accepts_range(0, i64::try_from(longest).unwrap_or(i64::MAX)) != model::column::Verdict::No;
+        return matcher.accepts_range(0, i64::try_from(longest).unwrap_or(i64::MAX))
+            != model::column::FilterOutcome::No;
     }
     match (matcher.wanted(field.ty() == Type::Unknown), probed_columns(field)) {
         (Some(values), Some(columns)) => columns.iter().any(|column| {

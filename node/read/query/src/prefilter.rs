@@ -10,7 +10,7 @@
 use std::ops::Range;
 
 use model::Scope;
-use model::column::Verdict;
+use model::column::FilterOutcome;
 
 use crate::ast::{Flavour, SpansetOp};
 use crate::budget::Budget;
@@ -23,7 +23,7 @@ use crate::matcher::Matcher;
 use crate::plan::{Plan, SpansetStep, Step};
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, Expected};
+use crate::source::{Chunk, ExpectedReads};
 
 /// Each condition may cost a column of every piece. Further ones count as true.
 const CONDITIONS_MAX: usize = 8;
@@ -77,7 +77,7 @@ impl Prefilter {
             Predicate::And(parts) => self.all(parts, Self::of_predicate),
             Predicate::Or(parts) => self.any(parts, Self::of_predicate),
             Predicate::Match(field, matcher) if *field == Field::intrinsic(Intrinsic::TraceDuration) => {
-                (matcher.accepts_range(0, 0) == Verdict::No).then(|| Requirement::Lasts(matcher.clone()))
+                (matcher.accepts_range(0, 0) == FilterOutcome::No).then(|| Requirement::Lasts(matcher.clone()))
             }
             Predicate::Match(field, _) | Predicate::Exists(field)
                 if is_of_one_row(field) && self.conditions.len() < CONDITIONS_MAX =>
@@ -120,8 +120,8 @@ impl Prefilter {
     }
 
     /// The columns that [`Prefilter::marks`] reads.
-    pub fn expected(&self, chunk: &dyn Chunk) -> Expected {
-        let mut expected = Expected::default();
+    pub fn expected(&self, chunk: &dyn Chunk) -> ExpectedReads {
+        let mut expected = ExpectedReads::default();
         self.possible_in(chunk)
             .for_each(|(_, condition)| expected.filter(condition));
         expected
@@ -169,7 +169,7 @@ impl Requirement {
             Self::All(parts) => parts.iter().all(|part| part.may_hold(marks, nanos_max)),
             Self::Any(parts) => parts.iter().any(|part| part.may_hold(marks, nanos_max)),
             Self::Row(number) => marks.has(*number),
-            Self::Lasts(matcher) => matcher.accepts_range(0, nanos_max) != Verdict::No,
+            Self::Lasts(matcher) => matcher.accepts_range(0, nanos_max) != FilterOutcome::No,
         }
     }
 }

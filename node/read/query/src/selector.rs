@@ -73,7 +73,7 @@ impl TraceSelector {
     }
 
     /// The words by which a scan for the matches of all these selectors can be pruned, if any.
-    pub fn sought(selectors: &[Self]) -> Option<model::words::Sought> {
+    pub fn sought(selectors: &[Self]) -> Option<model::words::SoughtWords> {
         crate::words::sought_by_any(&Vec::from_iter(selectors.iter().map(|selector| &selector.0.plan)))
     }
 

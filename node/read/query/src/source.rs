@@ -12,7 +12,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use model::column::{ColumnCow, Dict, DictView, Seconds, Sorted, Verdict};
+use model::column::{ColumnCow, Dict, DictView, FilterBitmaps, FilterOutcome, Seconds};
 pub use model::column::{ColumnRef, Note};
 use model::weight::RowWeights;
 use model::{Scope, TraceId};
@@ -80,7 +80,7 @@ pub struct Preorder<'a> {
 
 /// A column's distinct values.
 #[derive(Clone, Copy, Debug)]
-pub enum Distinct<'a> {
+pub enum ColumnValues<'a> {
     Values(DictView<'a>),
     /// Inclusive ranges that contain the values.
     Ranges(&'a [(i64, i64)]),
@@ -88,7 +88,7 @@ pub enum Distinct<'a> {
 
 /// The parts of a chunk that a query is about to read.
 #[derive(Clone, Debug, Default)]
-pub struct Expected {
+pub struct ExpectedReads {
     /// The columns to be read; may contain duplicates.
     pub columns: Vec<ColumnRef>,
     /// Whether a filter will classify the durations with [`Chunk::sort_rows`].
@@ -198,7 +198,7 @@ pub trait Chunk: Send + Sync {
 
     /// A prefetch hint: announces the next reads, so that remote storage can fetch them in one round. Storage may ignore it,
     /// and the actual reads may differ.
-    fn expect(&self, expected: &Expected) -> Result<()> {
+    fn expect(&self, expected: &ExpectedReads) -> Result<()> {
         let _ = expected;
         Ok(())
     }
@@ -284,8 +284,8 @@ pub trait Chunk: Send + Sync {
         &self,
         column: &ColumnRef,
         wanted: &[u64],
-        judge: &dyn Fn(Distinct<'_>) -> Vec<Verdict>,
-    ) -> Result<Option<Sorted>> {
+        judge: &dyn Fn(ColumnValues<'_>) -> Vec<FilterOutcome>,
+    ) -> Result<Option<FilterBitmaps>> {
         let _ = (column, wanted, judge);
         Ok(None)
     }
@@ -308,7 +308,7 @@ pub trait Chunk: Send + Sync {
 
     /// False only if `accepts` refuses sets that together hold every value of the column. Must be cheap, like
     /// [`Chunk::may_contain`], which it complements for patterns and comparisons.
-    fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
+    fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(ColumnValues<'_>) -> bool) -> bool {
         let _ = (column, accepts);
         true
     }

@@ -153,7 +153,7 @@ pub struct TagValues {
     /// The memory held by `others`.
     others_bytes: usize,
     limit: usize,
-    is_cut: bool,
+    is_truncated: bool,
     /// Whether the values are span names, of which a pattern has at most [`conventions::NAMES_MAX`].
     limits_variants: bool,
     /// The smallest value that did not fit.
@@ -216,9 +216,9 @@ impl TagValues {
     }
 
     /// Whether the limit truncated the values.
-    pub fn is_cut(&mut self) -> bool {
+    pub fn is_truncated(&mut self) -> bool {
         self.sort();
-        self.is_cut
+        self.is_truncated
     }
 
     pub fn add(&mut self, value: TagValue) {
@@ -231,7 +231,7 @@ impl TagValues {
         }
         let at = u32::try_from(self.texts.len()).ok();
         let Some(entry) = at.and_then(|at| Entry::new(kind, at, text.len())) else {
-            return self.is_cut = true;
+            return self.is_truncated = true;
         };
         self.texts.extend_from_slice(text);
         self.pending.push(entry);
@@ -259,7 +259,7 @@ impl TagValues {
             }
             match Entry::new(STRING, offsets[place], text.len()) {
                 Some(entry) => entries.push(entry),
-                None => self.is_cut = true,
+                None => self.is_truncated = true,
             }
         }
         if entries.is_empty() {
@@ -285,7 +285,7 @@ impl TagValues {
 
     /// Merges a collection that has no pending values.
     fn merge_sorted(&mut self, other: Arc<TagValues>) {
-        if other.sorted.is_empty() && !other.is_cut {
+        if other.sorted.is_empty() && !other.is_truncated {
             return;
         }
         self.others_bytes += size_of::<TagValues>() + other.heap_bytes();
@@ -315,7 +315,7 @@ impl TagValues {
         if self.pending.is_empty() && others.is_empty() {
             return;
         }
-        self.is_cut |= others.iter().any(|other| other.is_cut);
+        self.is_truncated |= others.iter().any(|other| other.is_truncated);
         // Values above any input's ceiling are unusable: they would take the place of smaller ones that it dropped.
         let ceilings = others.iter().filter_map(|other| other.ceiling.as_ref());
         self.ceiling = ceilings.chain(&self.ceiling).min().cloned();
@@ -359,14 +359,14 @@ impl TagValues {
             let is_excess =
                 self.limits_variants && variants.add(&String::from_utf8_lossy(text)) > conventions::NAMES_MAX;
             if is_excess || text.len() > limits::TAG_VALUES_BYTES_MAX {
-                self.is_cut = true;
+                self.is_truncated = true;
                 continue;
             }
             let is_full =
                 texts.len() + text.len() > limits::TAG_VALUES_BYTES_MAX || (self.limit > 0 && kept.len() >= self.limit);
             if is_full {
                 self.ceiling = Some((kind, text.into()));
-                self.is_cut = true;
+                self.is_truncated = true;
                 break;
             }
             // The cast is safe: `texts` is within the byte limit.

@@ -10,7 +10,7 @@ use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
 use itertools::Itertools as _;
-use model::limit::Grouped;
+use model::limit::GroupedDigits;
 
 use crate::field::Type;
 use crate::limits;
@@ -474,7 +474,7 @@ pub fn shown_text(text: &str) -> Cow<'_, str> {
     if text.len() <= limits::SHOWN_BYTES_MAX {
         return Cow::Borrowed(text);
     }
-    let length = Grouped(text.len() as u64);
+    let length = GroupedDigits(text.len() as u64);
     let note = format!("… [{length} bytes; whole in its trace]");
     let end = text.floor_char_boundary(limits::SHOWN_BYTES_MAX - note.len());
     Cow::Owned(format!("{}{note}", &text[..end]))

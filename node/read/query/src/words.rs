@@ -4,7 +4,7 @@
 //! matcher. Negations, ranges and the ends of a substring give none.
 
 use itertools::Itertools as _;
-use model::words::{BOUNDARY, SOUGHT_MAX, Sought, WordFilter, spelling};
+use model::words::{BOUNDARY, SOUGHT_MAX, SoughtWords, WordFilter, spelling};
 use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
 use crate::ast::{Flavour, SpansetOp};
@@ -26,14 +26,14 @@ const UNKNOWN: u8 = 0xff;
 
 impl SearchPlan {
     /// The words by which the search can be pruned, if any.
-    pub fn sought(&self) -> Option<Sought> {
+    pub fn sought(&self) -> Option<SoughtWords> {
         sought_by_any(&[&self.plan])
     }
 }
 
 impl MetricsPlan {
     /// The words by which the scan can be pruned, if any.
-    pub fn sought(&self) -> Option<Sought> {
+    pub fn sought(&self) -> Option<SoughtWords> {
         // These plans join split traces that no filter has matched.
         if self.collection.is_some() || self.legs.iter().any(Leg::counts_only_steps) {
             return None;
@@ -44,19 +44,19 @@ impl MetricsPlan {
 
 impl TagFilter {
     /// The words by which a scan for tags can be pruned, if any.
-    pub fn sought(&self) -> Option<Sought> {
+    pub fn sought(&self) -> Option<SoughtWords> {
         let (trace, piece) = (of_predicate(&self.predicate, VALUE_WORDS_MAX), WordFilter::Always);
         (1..=SOUGHT_MAX)
             .contains(&trace.words().len())
-            .then_some(Sought { trace, piece })
+            .then_some(SoughtWords { trace, piece })
     }
 }
 
-pub(crate) fn sought_by_any(plans: &[&Plan]) -> Option<Sought> {
+pub(crate) fn sought_by_any(plans: &[&Plan]) -> Option<SoughtWords> {
     [VALUE_WORDS_MAX, 1].into_iter().find_map(|words_max| {
         let trace = WordFilter::or(plans.iter().map(|plan| of_steps(plan, &plan.steps, words_max)));
         let leaves = plans.iter().flat_map(|plan| plan.first_filters());
-        (1..=SOUGHT_MAX).contains(&trace.words().len()).then(|| Sought {
+        (1..=SOUGHT_MAX).contains(&trace.words().len()).then(|| SoughtWords {
             trace,
             piece: WordFilter::or(leaves.map(|leaf| of_predicate(&leaf.relaxed(), words_max))),
         })

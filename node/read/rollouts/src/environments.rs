@@ -4,13 +4,13 @@
 
 use std::cmp::Reverse;
 
-use comparison::answer::{Answer, EnvironmentVerdict, Verdict};
+use comparison::answer::{Answer, ComparisonVerdict, EnvironmentVerdict};
 
 /// `answers` has at least one, and the newest rollout first.
 pub(crate) fn decisive(mut answers: Vec<Answer>) -> Answer {
     let rank = |answer: &Answer| match answer.result.verdict {
-        Verdict::Fail => 0,
-        Verdict::Pass => 2,
+        ComparisonVerdict::Fail => 0,
+        ComparisonVerdict::Pass => 2,
         _ if !answer.is_negligible => 1,
         _ if answer.minutes > 0 => 3,
         _ if !answer.old.is_empty() => 4,
@@ -34,7 +34,7 @@ pub(crate) fn decisive(mut answers: Vec<Answer>) -> Answer {
     if verdicts.len() > 1 || !answer.environment.is_empty() {
         answer.result.message += &format!("; in {}", place(&answer));
     }
-    if answer.result.verdict == Verdict::Pass && !unjudged.is_empty() {
+    if answer.result.verdict == ComparisonVerdict::Pass && !unjudged.is_empty() {
         answer.result.message += &format!("; too little traffic for a verdict in {}", unjudged.join(", "));
     }
     answer.others = verdicts.split_off(1);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use comparison::MINUTE;
 use comparison::all_clear::{AllClear, pod_minutes};
-use comparison::answer::{Answer, Kind, Outcome, Verdict};
+use comparison::answer::{Answer, ComparisonVerdict, Kind, Outcome};
 use comparison::differences::Thresholds;
 use comparison::findings::number;
 use comparison::pods::Pod;
@@ -44,7 +44,13 @@ impl Plans {
                 Err(undecided) => Ok(*undecided),
             };
             match outcome {
-                Err(_) if answers.iter().any(|answer| answer.result.verdict == Verdict::Fail) => break,
+                Err(_)
+                    if answers
+                        .iter()
+                        .any(|answer| answer.result.verdict == ComparisonVerdict::Fail) =>
+                {
+                    break;
+                }
                 other => answers.push(other?),
             }
         }
@@ -76,11 +82,11 @@ impl Plan {
             }
             if is_enough {
                 answer.add_details(&store.sample(&answer.scans_for_details(&scans)).await?);
-                if answer.result.verdict == Verdict::Pass
+                if answer.result.verdict == ComparisonVerdict::Pass
                     && let Some(message) = self.objection(store, &answer, scans, thresholds).await?
                 {
                     answer.result = Outcome {
-                        verdict: Verdict::Inconclusive,
+                        verdict: ComparisonVerdict::Inconclusive,
                         message,
                     };
                 }

@@ -4,7 +4,7 @@
 //! therefore does not make more harmless rollouts fail.
 
 use comparison::MINUTE;
-use comparison::answer::{Answer, Finding, Kind, Outcome, Sides, Verdict, rounded};
+use comparison::answer::{Answer, ComparisonVerdict, Finding, Kind, Outcome, Sides, rounded};
 use comparison::differences::{OLD_MIN, Rules, Subject, TAIL, TIMED_MIN, Thresholds, differences};
 use comparison::facts::{Request, Requests};
 use comparison::findings::{findings, short};
@@ -33,7 +33,7 @@ const SAMPLED_MIN: usize = 3_000;
 /// Whether a verdict from scans with a stride needs more requests from before minute 0, and from the time since.
 pub fn needs_more(answer: &Answer, requests_max: usize) -> [bool; 2] {
     let (Sides { old, new }, enough) = (answer.requests, SAMPLED_MIN.min(requests_max / 4));
-    let has_failed = answer.result.verdict == Verdict::Fail;
+    let has_failed = answer.result.verdict == ComparisonVerdict::Fail;
     [old < enough, new < enough || answer.compared < PASS_SHARE].map(|is_few| is_few && !has_failed)
 }
 
@@ -132,20 +132,23 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
 
     let mut is_waiting = false;
     let (verdict, message) = if let Some(finding) = findings.iter().find(|finding| finding.fails) {
-        (Verdict::Fail, finding.message.clone())
+        (ComparisonVerdict::Fail, finding.message.clone())
     } else if let Some(message) = doubted {
-        (Verdict::Inconclusive, message)
+        (ComparisonVerdict::Inconclusive, message)
     } else if let Some(message) = slower {
-        (Verdict::Inconclusive, format!("{message}, but {NO_OLD_PODS}"))
+        (ComparisonVerdict::Inconclusive, format!("{message}, but {NO_OLD_PODS}"))
     } else if let Some(Finding { message, .. }) = unconfirmed_findings.iter().find(|finding| finding.fails) {
-        (Verdict::Inconclusive, format!("{message}, but {OLD_PODS_MAY_TOO}"))
+        (
+            ComparisonVerdict::Inconclusive,
+            format!("{message}, but {OLD_PODS_MAY_TOO}"),
+        )
     } else if compared < PASS_SHARE {
         is_waiting = true;
-        (Verdict::Inconclusive, too_little_traffic(&tables, compared))
+        (ComparisonVerdict::Inconclusive, too_little_traffic(&tables, compared))
     } else if checkpoint.minutes < PASS_MINUTES {
         is_waiting = true;
         let message = format!("no regression so far; a rollout passes after {PASS_MINUTES} minutes at the earliest");
-        (Verdict::Inconclusive, message)
+        (ComparisonVerdict::Inconclusive, message)
     } else {
         let Sides { old, new } = counts;
         let mut message = format!("no regression in {new} requests, against {old} old ones");
@@ -155,7 +158,7 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
         if let Some(finding) = findings.first() {
             message += &format!("; but note {}", finding.message);
         }
-        (Verdict::Pass, message)
+        (ComparisonVerdict::Pass, message)
     };
     Answer {
         result: Outcome { verdict, message },

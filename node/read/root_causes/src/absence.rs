@@ -9,7 +9,7 @@ use query::source::TimeRange;
 
 use crate::anomaly::Harm;
 use crate::answer::{Cause, Note, NoteKind, Symptom};
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use crate::onset::Course;
 use crate::traffic::{Fall, Key, Traffic};
 use comparison::answer::{Kind, Sides, rounded};
@@ -76,7 +76,7 @@ fn note(kind: NoteKind, service: &str, message: String, unix_nanos: u64) -> Note
 
 /// The falls within `window`, one for each incident. Those from which nobody suffers are added to `notes`.
 pub(crate) fn absences(
-    observed: &Observed,
+    observed: &ObservedSample,
     traffic: &Traffic,
     window: TimeRange,
     is_judged: impl Fn(&str) -> bool,
@@ -188,7 +188,13 @@ impl Entry<'_> {
 }
 
 impl Absence {
-    fn new(observed: &Observed, traffic: &Traffic, entries: &[(&Key, &Entry<'_>)], fall: Fall, is_whole: bool) -> Self {
+    fn new(
+        observed: &ObservedSample,
+        traffic: &Traffic,
+        entries: &[(&Key, &Entry<'_>)],
+        fall: Fall,
+        is_whole: bool,
+    ) -> Self {
         let (((service, name), entry), [before, during]) = (entries[0], fall.sides);
         let [old, new] = fall.rates.map(number);
         // The sample may lack the operations that go on.
@@ -325,7 +331,7 @@ impl Absence {
 }
 
 /// Notes on services that answer their callers, but whose spans have stopped within `window`.
-pub(crate) fn unexported(observed: &Observed, window: TimeRange) -> Vec<Note> {
+pub(crate) fn unexported(observed: &ObservedSample, window: TimeRange) -> Vec<Note> {
     let all = &observed.requests;
     let mut lasts: BTreeMap<&str, (u64, usize)> = BTreeMap::new();
     for row in &all.rows {

@@ -13,13 +13,13 @@ use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Changes, Note, NoteKind};
 use crate::constants::{AGES, BASELINE};
 use crate::detection::{detect, dispersion};
-use crate::history::{Cell, History, KNOWN_MINUTES, RECENT, Scope};
+use crate::history::{History, KNOWN_MINUTES, MinuteTotals, RECENT, Scope};
 use crate::question::Question;
 use crate::search_filter::matches;
 use crate::seasonality::{EarlierDays, SEASONAL};
 use comparison::SECOND;
 use comparison::all_clear::AllClear;
-use comparison::answer::{Outcome, Verdict};
+use comparison::answer::{ComparisonVerdict, Outcome};
 use comparison::differences::Thresholds;
 use comparison::findings::number;
 use comparison::statistics::Count;
@@ -42,7 +42,7 @@ const OUTAGE_SHARE: f64 = 0.3;
 pub(crate) struct Baseline {
     pub(crate) scope: Scope,
     pub(crate) end: u64,
-    /// See [`Cell`]. 0 if the reader may not know them, and for a service that had no requests.
+    /// See [`MinuteTotals`]. 0 if the reader may not know them, and for a service that had no requests.
     spans: f64,
     hits: f64,
     dispersion: f64,
@@ -51,21 +51,21 @@ pub(crate) struct Baseline {
 /// More failures than in a baseline.
 struct Excess {
     baseline: Baseline,
-    present: Cell,
+    present: MinuteTotals,
     since: u64,
 }
 
 impl Baseline {
     /// From the whole minutes of `time` that neither an earlier incident nor an outage has disturbed; `None` if they have no
     /// request.
-    fn of(history: &History, scope: &Scope, line: &[Cell], time: Range<u64>) -> Option<Self> {
+    fn of(history: &History, scope: &Scope, line: &[MinuteTotals], time: Range<u64>) -> Option<Self> {
         let is_undisturbed = history.undisturbed_minutes(&history.disturbed(&scope.environment, Some(&scope.service)));
         let minutes = history.whole_minutes(&time).filter(|at| is_undisturbed[*at]);
         let mut cells = Vec::from_iter(minutes.map(|at| line[at]).filter(|cell| cell.spans > 0.0));
         cells.sort_by(|a, b| a.share().total_cmp(&b.share()));
         let median = cells.get(cells.len() / 2)?.share();
         cells.retain(|cell| cell.hits < OUTAGE_HITS || cell.share() <= median + OUTAGE_SHARE);
-        let Cell { spans, hits, .. } = Cell::sum(&cells);
+        let MinuteTotals { spans, hits, .. } = MinuteTotals::sum(&cells);
         Some(Self {
             scope: scope.clone(),
             end: time.end,
@@ -112,7 +112,7 @@ impl Baseline {
     }
 
     /// Where failures usually come in bursts, each of them is less evidence.
-    fn is_exceeded_by(&self, present: &Cell, all_clear: AllClear) -> bool {
+    fn is_exceeded_by(&self, present: &MinuteTotals, all_clear: AllClear) -> bool {
         let count = |hits: f64, spans: f64| {
             let [hits, spans] = [hits.min(spans), spans].map(|all| (all / self.dispersion.max(1.0)).round() as usize);
             Count::unweighted(hits, spans)
@@ -127,8 +127,9 @@ impl Baseline {
             level: LEVEL,
         };
         let line = history.service_line(&self.scope);
-        let last =
-            |minutes: usize| Cell::sum(&line[history.minute_of(since).max(line.len().saturating_sub(minutes))..]);
+        let last = |minutes: usize| {
+            MinuteTotals::sum(&line[history.minute_of(since).max(line.len().saturating_sub(minutes))..])
+        };
         let present = last(PRESENT);
         self.is_exceeded_by(&present, all_clear)
             || (present.share() > self.share() && self.is_exceeded_by(&last(SUMMED_MAX), all_clear))
@@ -195,7 +196,7 @@ impl Question {
         for baseline in stored.into_iter().filter(|_| self.ago.is_none()) {
             if detailed.is_none() && baseline.spans > 0.0 {
                 before_incidents.push(baseline);
-            } else if Cell::sum(&counted.service_line(&baseline.scope)).hits > 0.0 {
+            } else if MinuteTotals::sum(&counted.service_line(&baseline.scope)).hits > 0.0 {
                 before_incidents.extend(baseline.recounted(store, detailed).await?);
             }
         }
@@ -217,11 +218,11 @@ impl Question {
         let message = excesses[0].note(&history).message;
         changes.result = match is_seasonal(&excesses[0]) {
             true => Outcome {
-                verdict: Verdict::Same,
+                verdict: ComparisonVerdict::Same,
                 message: format!("nothing unusual changed; {message}{SEASONAL}"),
             },
             false => Outcome {
-                verdict: Verdict::Inconclusive,
+                verdict: ComparisonVerdict::Inconclusive,
                 message: format!("{message}, but the traces show no lasting cause; see the service's errors"),
             },
         };
@@ -245,7 +246,8 @@ impl Question {
         let time = recent.start.max(windows.new.start_unix_nanos / SECOND)..recent.end;
         let counted = History::of_traces(store, time.clone(), search).await?;
         let checking = store.compute(move || {
-            let share = |scope: &Scope| Cell::sum(&counted.service_line(scope)[counted.whole_minutes(&time)]).share();
+            let share =
+                |scope: &Scope| MinuteTotals::sum(&counted.service_line(scope)[counted.whole_minutes(&time)]).share();
             counted
                 .last_minutes_of_services()
                 .keys()
@@ -275,7 +277,7 @@ impl Question {
         };
         let of_service = |scope: &Scope| {
             let line = history.service_line(scope);
-            if Cell::sum(&line).hits == 0.0 {
+            if MinuteTotals::sum(&line).hits == 0.0 {
                 return None;
             }
             let earlier_line = earlier.service_line(scope);
@@ -292,7 +294,7 @@ impl Question {
             let older = before_incident.chain(oldest).map(|baseline| (baseline, latest));
             let excess = |baseline: Baseline, minutes: &Range<usize>| Excess {
                 baseline,
-                present: Cell::sum(&line[minutes.clone()]),
+                present: MinuteTotals::sum(&line[minutes.clone()]),
                 since: history.time_of(minutes.start),
             };
             let mut excesses = own.chain(older).map(|(baseline, minutes)| excess(baseline, minutes));

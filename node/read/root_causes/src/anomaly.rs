@@ -7,7 +7,7 @@ use counts::LONG_NANOS;
 use serde::{Deserialize, Serialize};
 
 use crate::constants::{BASELINE, STEADY, TOGETHER};
-use crate::history::{Cell, History, Scope};
+use crate::history::{History, MinuteTotals, Scope};
 use comparison::SECOND;
 use comparison::answer::Kind;
 
@@ -158,12 +158,12 @@ impl Anomaly {
     }
 
     /// Its hits by minute; `None` for a lag if the history has none.
-    pub(crate) fn line(&self, history: &History) -> Option<Vec<Cell>> {
+    pub(crate) fn line(&self, history: &History) -> Option<Vec<MinuteTotals>> {
         self.line_at(history, self.limit)
     }
 
     /// The same for another limit.
-    pub(crate) fn line_at(&self, history: &History, limit: Option<f64>) -> Option<Vec<Cell>> {
+    pub(crate) fn line_at(&self, history: &History, limit: Option<f64>) -> Option<Vec<MinuteTotals>> {
         let table = if self.harm == Harm::Lag {
             history.lags.as_ref()?
         } else {
@@ -173,12 +173,12 @@ impl Anomaly {
     }
 
     /// The episodes in minutes that begin with its onset.
-    pub(crate) fn course(&self, line: &[Cell]) -> Episodes {
+    pub(crate) fn course(&self, line: &[MinuteTotals]) -> Episodes {
         self.episodes(line, true)
     }
 
     /// Whether its last episode is over. Minutes whose hits are still running cannot show that.
-    pub(crate) fn has_ended(&self, history: &History, line: &[Cell]) -> bool {
+    pub(crate) fn has_ended(&self, history: &History, line: &[MinuteTotals]) -> bool {
         let onset = history.minute_of(self.since);
         [self.finished_minutes(history, line), history.minutes()]
             .into_iter()
@@ -186,9 +186,9 @@ impl Anomaly {
     }
 
     /// The minutes of `line` whose hits have had the time to end. Waits are counted when they end, and missing requests never do.
-    fn finished_minutes(&self, history: &History, line: &[Cell]) -> usize {
+    fn finished_minutes(&self, history: &History, line: &[MinuteTotals]) -> usize {
         let onset = history.minute_of(self.since);
-        let seconds = (Cell::sum(&line[onset..]).hit_millis() / 1e3) as u64;
+        let seconds = (MinuteTotals::sum(&line[onset..]).hit_millis() / 1e3) as u64;
         match matches!(self.harm, Harm::Failure | Harm::Slowness) && seconds >= LONG_NANOS / SECOND {
             true => history.minute_of(history.end.saturating_sub(seconds).max(self.since + 60)),
             false => history.minutes(),
@@ -206,14 +206,15 @@ impl Anomaly {
     }
 
     /// The episodes in minutes that begin healthy.
-    pub(crate) fn later_episodes(&self, line: &[Cell]) -> Vec<Range<usize>> {
+    pub(crate) fn later_episodes(&self, line: &[MinuteTotals]) -> Vec<Range<usize>> {
         self.episodes(line, false).minutes
     }
 
     /// Uses a cumulative sum (CUSUM) in each direction. Minutes without requests change nothing.
-    fn episodes(&self, line: &[Cell], begins_harmed: bool) -> Episodes {
+    fn episodes(&self, line: &[MinuteTotals], begins_harmed: bool) -> Episodes {
         let harmed = self.usual + 0.75 * (self.unusual - self.usual);
-        let ratio = |cell: &Cell, share| (cell.likelihood(share) - cell.likelihood(self.usual)) / self.dispersion;
+        let ratio =
+            |cell: &MinuteTotals, share| (cell.likelihood(share) - cell.likelihood(self.usual)) / self.dispersion;
         let mut episodes = Vec::from_iter(begins_harmed.then_some(0..0));
         let (mut is_harmed, mut sum, mut from) = (begins_harmed, 0.0, 0);
         for (at, cell) in line.iter().enumerate().filter(|(_, cell)| cell.spans > 0.0) {
@@ -246,10 +247,10 @@ impl Anomaly {
         let present = end.saturating_sub(PRESENT).max(onset + usize::from(onset + 2 < end))..end;
         let seconds = history.seconds(present.clone());
         let counted = history.scope_line(&history.operations, &self.scope, None);
-        let Cell { requests, spans, .. } = Cell::sum(&counted[present.clone()]);
+        let MinuteTotals { requests, spans, .. } = MinuteTotals::sum(&counted[present.clone()]);
         if self.harm == Harm::Absence {
             let has_returned = |from: usize| {
-                let come = Cell::sum(&line[from..]);
+                let come = MinuteTotals::sum(&line[from..]);
                 come.spans >= 10.0 && come.requests >= 1.5 * STEADY * self.usual * history.seconds(from..end)
             };
             if !self.is_over {
@@ -263,11 +264,11 @@ impl Anomaly {
             (self.hit_rate, self.request_rate) = ((self.usual - requests / seconds).max(0.0), self.usual);
             self.span_rate = self
                 .span_rate
-                .max(Cell::sum(&line[..onset]).spans / history.seconds(0..onset));
+                .max(MinuteTotals::sum(&line[..onset]).spans / history.seconds(0..onset));
             return;
         }
         (self.request_rate, self.span_rate) = (requests / seconds, spans / seconds);
-        let present = Cell::sum(&line[present]);
+        let present = MinuteTotals::sum(&line[present]);
         self.hit_millis = present.hit_millis();
         self.hit_rate = (present.share() - self.usual).max(0.0) * self.request_rate;
         let course = self.course(&line[onset..]);
@@ -277,18 +278,18 @@ impl Anomaly {
             self.seen = history.time_of(onset + harmed.len());
         }
         let unharmed = history.time_of(end).saturating_sub(self.seen);
-        let missing = Cell::sum(harmed).spans * unharmed as f64 / history.seconds(onset..onset + harmed.len());
+        let missing = MinuteTotals::sum(harmed).spans * unharmed as f64 / history.seconds(onset..onset + harmed.len());
         let has_left = self.harm == Harm::Slowness && unharmed >= SLOW_UNUSED && missing >= UNUSED_SPANS;
         self.is_over = self.has_ended(history, &line) || unharmed >= UNUSED || (has_left && self.is_unused(history));
         let inner = harmed.get(1..harmed.len().saturating_sub(usize::from(self.is_over)));
-        let inner = inner.map(Cell::sum).filter(|inner| inner.spans > 0.0);
+        let inner = inner.map(MinuteTotals::sum).filter(|inner| inner.spans > 0.0);
         self.measured = Shares {
             before: self.share_in_baseline(history, &line),
-            during: inner.unwrap_or_else(|| Cell::sum(harmed)).share(),
+            during: inner.unwrap_or_else(|| MinuteTotals::sum(harmed)).share(),
             present: present.share(),
         };
 
-        let excess = |cells: &[Cell]| (Cell::sum(cells).share() - self.usual).max(0.0);
+        let excess = |cells: &[MinuteTotals]| (MinuteTotals::sum(cells).share() - self.usual).max(0.0);
         let outage = |at: usize| excess(&line[at..=at]) * history.seconds(at..at + 1);
         // Small excesses must not add up to an outage, since chance gives every other minute one.
         let outage: f64 = (onset..onset + harmed.len()).rev().take(PRESENT).map(outage).sum();
@@ -305,20 +306,20 @@ impl Anomaly {
         // The minute after the last harm may have a few healthy requests by chance.
         self.harm != Harm::Absence
             && history.end >= self.seen + SLOW_UNUSED
-            && Cell::sum(&counted[history.minute_of(self.seen + 60)..]).spans == 0.0
+            && MinuteTotals::sum(&counted[history.minute_of(self.seen + 60)..]).spans == 0.0
     }
 
-    fn share_in_baseline(&self, history: &History, line: &[Cell]) -> Option<f64> {
+    fn share_in_baseline(&self, history: &History, line: &[MinuteTotals]) -> Option<f64> {
         let disturbed = history.disturbed(&self.scope.environment, Some(&self.scope.service));
         let is_undisturbed = history.undisturbed_minutes(&disturbed);
         let minutes = history.minute_of(self.baseline.start)..history.minute_of(self.baseline.end);
         let cells = minutes.filter(|at| is_undisturbed[*at]).map(|at| line[at]);
-        let baseline = Cell::sum(&Vec::from_iter(cells));
+        let baseline = MinuteTotals::sum(&Vec::from_iter(cells));
         (baseline.spans > 0.0).then(|| baseline.share())
     }
 
     /// The second at which the requests of an absence came back, by those of the two minutes around it.
-    fn time_of_return(&self, history: &History, line: &[Cell]) -> u64 {
+    fn time_of_return(&self, history: &History, line: &[MinuteTotals]) -> u64 {
         let onset = history.minute_of(self.since);
         let served_seconds =
             |minute: usize| (line[minute].requests / self.usual).min(history.seconds(minute..minute + 1));
@@ -354,7 +355,7 @@ impl Anomaly {
             ..self.clone()
         };
         relapse.follow(history);
-        (relapse.lasts(history.end) && Cell::sum(&line[from..][episode]).hits >= 5.0).then_some(relapse)
+        (relapse.lasts(history.end) && MinuteTotals::sum(&line[from..][episode]).hits >= 5.0).then_some(relapse)
     }
 
     /// A sudden step to far more hits than in its worst minute so far, or to hits three times as slow. A leak has no such step.
@@ -369,10 +370,12 @@ impl Anomaly {
         (earliest..end - 1).find_map(|onset| {
             // The minute of the step belongs to neither side.
             let before = first..onset - 1;
-            let worst = |line: &[Cell], of: fn(&Cell) -> f64| line[before.clone()].iter().map(of).fold(0.0, f64::max);
+            let worst = |line: &[MinuteTotals], of: fn(&MinuteTotals) -> f64| {
+                line[before.clone()].iter().map(of).fold(0.0, f64::max)
+            };
             let slower = self
                 .limit
-                .map(|limit| Some(3.0 * worst(&line, Cell::hit_millis).max(limit)));
+                .map(|limit| Some(3.0 * worst(&line, MinuteTotals::hit_millis).max(limit)));
             [self.limit].into_iter().chain(slower).find_map(|limit| {
                 let mut worse = Self {
                     limit,
@@ -380,11 +383,13 @@ impl Anomaly {
                     ..Self::new(&self.scope, self.harm, history.time_of(onset))
                 };
                 let line = worse.line(history)?;
-                let (peak, new) = (worst(&line, Cell::share), Cell::sum(&line[onset..]));
+                let (peak, new) = (worst(&line, MinuteTotals::share), MinuteTotals::sum(&line[onset..]));
                 let bar = peak + (3.0 * peak).clamp(0.15, 0.4);
                 (new.hits >= 15.0 && line[onset].share().min(new.share()) >= bar).then(|| {
-                    (worse.usual, worse.unusual) =
-                        (Cell::sum(&line[before.clone()]).expected_share(), new.expected_share());
+                    (worse.usual, worse.unusual) = (
+                        MinuteTotals::sum(&line[before.clone()]).expected_share(),
+                        new.expected_share(),
+                    );
                     worse.evidence = new.likelihood(worse.unusual) - new.likelihood(worse.usual);
                     worse.follow(history);
                     worse

@@ -8,7 +8,7 @@ use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Cause, Note};
 use crate::comparing::compare;
 use crate::constants::{LEVEL, TOGETHER};
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use crate::question::Windows;
 use crate::releases::is_warm_up;
 use crate::repeats::HitTraces;
@@ -36,7 +36,7 @@ pub(crate) const SAMPLED_HITS_MIN: usize = 5;
 
 /// The sample of one round of diagnosis.
 pub(crate) struct Round {
-    pub(crate) observed: Observed,
+    pub(crate) observed: ObservedSample,
     pub(crate) windows: Windows,
     /// The first anomaly has set the windows.
     pub(crate) group: Vec<Anomaly>,
@@ -162,7 +162,7 @@ fn first_affected(all: &Requests, window: TimeRange, group: &[Anomaly], causes: 
 }
 
 /// The causes that explain one of the anomalies, each with those that it explains.
-fn causes_of(observed: &Observed, windows: Windows, group: &[Anomaly]) -> Vec<Cause> {
+fn causes_of(observed: &ObservedSample, windows: Windows, group: &[Anomaly]) -> Vec<Cause> {
     let all = &observed.requests;
     let hits = Vec::from_iter(group.iter().map(|anomaly| anomaly.sampled_hits(all, windows.new)));
     let is_outage = |one: &Anomaly| one.harm == Harm::Failure && (one.is_serious || one.unusual >= LEADING_FAILURES);
@@ -261,7 +261,7 @@ fn by_commonest_error(all: &Requests, window: TimeRange, rest: &mut Vec<Anomaly>
 }
 
 /// The requests that a cause affects, and those above them.
-fn with_callers(observed: &Observed, cause: &Cause) -> super::answer::Hits {
+fn with_callers(observed: &ObservedSample, cause: &Cause) -> super::answer::Hits {
     let (all, mut reached) = (&observed.requests, cause.hits.clone());
     for trace in all.traces() {
         let mut callers = Vec::new();

@@ -14,7 +14,7 @@ use crate::anomaly::Harm;
 use crate::answer::hits;
 use crate::constants::CAUSES_MAX;
 use crate::fallout::{self, Evidence, timed_out};
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use crate::peers::Peers;
 use crate::question::Windows;
 use comparison::answer::Sides;
@@ -119,7 +119,7 @@ pub(crate) struct Suspect<'a> {
 /// Most important first. Services that only have vanished calls come last, because those add no time. If the harm
 /// that counts have shown is failure, a service that both fails and is slow is described by its errors.
 pub(crate) fn suspects<'a>(
-    observed: &'a Observed,
+    observed: &'a ObservedSample,
     times: &'a [Table<'a>],
     effects: &'a [Effect<'a>],
     totals: &Totals,
@@ -207,7 +207,12 @@ fn is_felt(requests: &Requests, evidence: &[Evidence<'_>]) -> bool {
 }
 
 /// Adds the evidence among the effects of one operation. Each millisecond is counted once.
-fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &Totals, all: &mut Vec<Evidence<'a>>) {
+fn add_evidence<'a>(
+    observed: &'a ObservedSample,
+    effects: &'a [Effect<'a>],
+    totals: &Totals,
+    all: &mut Vec<Evidence<'a>>,
+) {
     let (requests, service) = (&observed.requests, &*effects[0].difference.table.operation.service);
     let of = |measure| effects.iter().filter(move |effect| effect.measure == measure);
     let mut add = |effect: &'a Effect<'a>, impact, other: &'a str| {
@@ -298,7 +303,7 @@ pub(crate) fn longest_lag(requests: &Requests, effect: &Effect<'_>) -> f64 {
 }
 
 /// Whether a query or a call to the outside has vanished. Caches and releases save those all the time.
-pub(crate) fn is_saving(observed: &Observed, effect: &Effect<'_>) -> bool {
+pub(crate) fn is_saving(observed: &ObservedSample, effect: &Effect<'_>) -> bool {
     let (peers, peer) = (&observed.peers, effect.fact.peer());
     effect.measure == Measure::Missing && (peers.is_database(peer) || peers.is_outside(peer))
 }

@@ -1,6 +1,6 @@
 //! Compares the windows of a sample, and searches for the window in which a change began.
 
-use comparison::answer::{Kind, Outcome, Sides, Verdict, rounded};
+use comparison::answer::{ComparisonVerdict, Kind, Outcome, Sides, rounded};
 use comparison::details::CLUES_MAX;
 use comparison::differences::{Rules, Subject, Thresholds, differences};
 use comparison::facts::Request;
@@ -12,7 +12,7 @@ use crate::anomaly::Harm;
 use crate::answer::{Cause, Changes, Note};
 use crate::causes::{self, Totals};
 use crate::constants::{AGES, NO_BASELINE, SEARCHED, TRACES_MIN};
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use crate::question::{Question, Windows, after};
 use crate::report;
 
@@ -26,7 +26,13 @@ const QUIET_HOUR: &str = "nothing changed in the last hour";
 
 impl Question {
     /// The causes among the requests that have come.
-    pub(crate) fn explain(&self, observed: &Observed, thresholds: &Thresholds, level: f64, steps: usize) -> Changes {
+    pub(crate) fn explain(
+        &self,
+        observed: &ObservedSample,
+        thresholds: &Thresholds,
+        level: f64,
+        steps: usize,
+    ) -> Changes {
         match self.windows() {
             Some(windows) => {
                 let mut changes = compare(observed, windows, thresholds, level, None);
@@ -42,7 +48,7 @@ impl Question {
     }
 
     /// Qualifies the verdict on a quiet hour if no environment has had a trace for some minutes.
-    pub(crate) fn mention_silence(&self, parts: &[Observed], changes: &mut Changes) {
+    pub(crate) fn mention_silence(&self, parts: &[ObservedSample], changes: &mut Changes) {
         let roots = parts.iter().flat_map(|part| part.requests.traces());
         let starts = roots.map(|trace| trace[0].start_unix_nanos);
         let last = starts.filter(|start| is_within(self.window(), *start)).max();
@@ -54,7 +60,13 @@ impl Question {
 }
 
 /// Replaces the numbers of a cause that the healthy time before or after it has diluted. The cause keeps its rank.
-fn measure_own_time(observed: &Observed, windows: Windows, thresholds: &Thresholds, level: f64, cause: &mut Cause) {
+fn measure_own_time(
+    observed: &ObservedSample,
+    windows: Windows,
+    thresholds: &Thresholds,
+    level: f64,
+    cause: &mut Cause,
+) {
     let window = windows.new;
     let since = cause.course.since.max(window.start_unix_nanos);
     let until = cause.course.until.unwrap_or(u64::MAX).min(window.end_unix_nanos);
@@ -83,7 +95,7 @@ fn measure_own_time(observed: &Observed, windows: Windows, thresholds: &Threshol
 
 /// Tries overlapping windows, dates the cause that matters most, and compares its time with the time before it. A change
 /// that lasts until the end matters more than one that is over. The hour is cut into `steps` with equal numbers of traces.
-fn search(observed: &Observed, end: u64, thresholds: &Thresholds, level: f64, steps: usize) -> Changes {
+fn search(observed: &ObservedSample, end: u64, thresholds: &Thresholds, level: f64, steps: usize) -> Changes {
     let searched = between(end.saturating_sub(SEARCHED), end);
     let mut starts: Vec<u64> = observed
         .requests
@@ -126,7 +138,9 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, level: f64, st
     };
     let Some(best) = changed.into_iter().max_by_key(rank) else {
         // The latest window with enough traces stands for the hour.
-        let same = quiet.into_iter().rfind(|answer| answer.result.verdict == Verdict::Same);
+        let same = quiet
+            .into_iter()
+            .rfind(|answer| answer.result.verdict == ComparisonVerdict::Same);
         let Some(mut same) = same else {
             return compare(observed, after(at(1, 2), end), thresholds, level_of_each, None);
         };
@@ -155,7 +169,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, level: f64, st
 
 /// `counted` is the worst harm that counts have shown, if the sample is to explain an anomaly.
 pub(crate) fn compare(
-    observed: &Observed,
+    observed: &ObservedSample,
     windows: Windows,
     thresholds: &Thresholds,
     level: f64,
@@ -210,7 +224,7 @@ pub(crate) fn compare(
     });
     let compared = compared / (compared + Request::total_weight(others)).max(1.0);
     let (verdict, message) = match causes.first() {
-        Some(cause) => (Verdict::Changed, cause.message.clone()),
+        Some(cause) => (ComparisonVerdict::Changed, cause.message.clone()),
         None => without_cause(totals.traces, compared),
     };
     Changes {
@@ -244,7 +258,7 @@ fn split_off_times<'a>(table: &mut Table<'a>, parts: &mut Vec<Table<'a>>) {
     table.shapes = for_calls;
 }
 
-pub(crate) fn without_cause(Sides { old, new }: Sides<usize>, compared: f64) -> (Verdict, String) {
+pub(crate) fn without_cause(Sides { old, new }: Sides<usize>, compared: f64) -> (ComparisonVerdict, String) {
     let reason = if new == 0 {
         "no traces start in this time".to_owned()
     } else if old == 0 {
@@ -258,9 +272,9 @@ pub(crate) fn without_cause(Sides { old, new }: Sides<usize>, compared: f64) -> 
         )
     } else {
         return (
-            Verdict::Same,
+            ComparisonVerdict::Same,
             format!("nothing changed in {new} traces, against {old} before"),
         );
     };
-    (Verdict::Inconclusive, reason)
+    (ComparisonVerdict::Inconclusive, reason)
 }

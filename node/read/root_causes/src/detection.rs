@@ -6,13 +6,13 @@
 
 use std::ops::Range;
 
-use counts::{Series, Service, Table, Tally};
+use counts::{Series, Service, SpanTally, Table};
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::causes::felt_millis;
 use crate::constants::{BASELINE_MIN, SEARCHED, SPANS_MIN, TOGETHER};
 use crate::drops::{has_moved, traffic_drop};
-use crate::history::{Cell, History, Scope};
+use crate::history::{History, MinuteTotals, Scope};
 use crate::silence;
 use comparison::MINUTE;
 
@@ -110,15 +110,15 @@ impl Detector<'_> {
     fn in_service(&self, operations: &[Series<'_>]) -> Vec<Anomaly> {
         let mut found = Vec::new();
         let mut drops = Vec::new();
-        let mut total = vec![Cell::default(); self.history.minutes()];
+        let mut total = vec![MinuteTotals::default(); self.history.minutes()];
         for series in operations {
             let scope = Scope::of(series.key);
             let tallies = self.history.tallies(series);
-            let line = Vec::from_iter(tallies.iter().map(|tally| Cell::of(tally, None)));
+            let line = Vec::from_iter(tallies.iter().map(|tally| MinuteTotals::of(tally, None)));
             if series.key.is_incoming() {
                 total.iter_mut().zip(&line).for_each(|(total, cell)| total.add(cell));
             }
-            if series.key.name.is_empty() || Cell::sum(&line).spans < SPANS_MIN + HITS_MIN {
+            if series.key.name.is_empty() || MinuteTotals::sum(&line).spans < SPANS_MIN + HITS_MIN {
                 continue;
             }
             found.extend(self.rise(&scope, Harm::Failure, &self.undisturbed(line.clone()), FAILURES_MIN));
@@ -137,7 +137,7 @@ impl Detector<'_> {
         found
     }
 
-    fn significant_drop(&self, scope: &Scope, line: &[Cell]) -> Option<Anomaly> {
+    fn significant_drop(&self, scope: &Scope, line: &[MinuteTotals]) -> Option<Anomaly> {
         let is_certain =
             |anomaly: &Anomaly| anomaly.evidence >= self.evidence_min && !self.history.lacks_latest_spans();
         traffic_drop(self.history, scope, line).filter(is_certain)
@@ -145,7 +145,7 @@ impl Detector<'_> {
 
     /// A percentile that has passed its limit. Limits come from the older half of the history, which a leak has not reached, and
     /// from the short baseline. A low limit would date a step to a drift before it, so the step is preferred.
-    fn latency_rise(&self, scope: &Scope, harm: Harm, tallies: &[Tally]) -> Option<Anomaly> {
+    fn latency_rise(&self, scope: &Scope, harm: Harm, tallies: &[SpanTally]) -> Option<Anomaly> {
         let first = tallies.iter().position(|tally| tally.spans > 0)?;
         let end = tallies.len();
         let short = end.saturating_sub(YOUNG + SHORT_BASELINE)..end.saturating_sub(YOUNG);
@@ -153,7 +153,7 @@ impl Detector<'_> {
             .into_iter()
             .flat_map(|baseline| latency_limits(harm, &tallies[baseline]));
         let rise = |limit: LatencyLimit| {
-            let line = Vec::from_iter(tallies.iter().map(|tally| Cell::of(tally, Some(limit.millis))));
+            let line = Vec::from_iter(tallies.iter().map(|tally| MinuteTotals::of(tally, Some(limit.millis))));
             let anomaly = self.rise(scope, harm, &line, 1.0 - limit.percentile.quantile())?;
             Some(Anomaly {
                 limit: Some(limit.millis),
@@ -174,14 +174,17 @@ impl Detector<'_> {
     }
 
     /// `later` with the time of `drift` as its baseline; `None` unless it is a lasting step after a mere drift.
-    fn step_after(&self, drift: &Anomaly, later: &Anomaly, tallies: &[Tally]) -> Option<Anomaly> {
-        let line = |one: &Anomaly| Vec::from_iter(tallies.iter().map(|tally| Cell::of(tally, one.limit)));
+    fn step_after(&self, drift: &Anomaly, later: &Anomaly, tallies: &[SpanTally]) -> Option<Anomaly> {
+        let line = |one: &Anomaly| Vec::from_iter(tallies.iter().map(|tally| MinuteTotals::of(tally, one.limit)));
         let [first, onset] = [drift.since, later.baseline.end].map(|time| self.history.minute_of(time));
         if drift.harm != Harm::Slowness || onset <= first {
             return None;
         }
         let (mild, own) = (line(drift), line(later));
-        let (before, after) = (Cell::sum(&mild[first..onset]), Cell::sum(&mild[onset + 1..]));
+        let (before, after) = (
+            MinuteTotals::sum(&mild[first..onset]),
+            MinuteTotals::sum(&mild[onset + 1..]),
+        );
         let is_step = before.hits >= HITS_MIN
             && before.hit_millis() < DRIFT_FACTOR * drift.limit?
             && after.hit_millis() >= STEP_FACTOR * before.hit_millis();
@@ -189,7 +192,7 @@ impl Detector<'_> {
             return None;
         }
         let mut step = later.clone();
-        step.usual = step.usual.max(Cell::sum(&own[first..onset]).share());
+        step.usual = step.usual.max(MinuteTotals::sum(&own[first..onset]).share());
         if drift.since + TOGETHER <= step.baseline.end && before.spans >= 3.0 * SPANS_MIN {
             step.baseline.start = step.baseline.start.max(drift.since);
         }
@@ -197,7 +200,7 @@ impl Detector<'_> {
     }
 
     /// The likeliest onset since which the share of hits is far higher, and at least `share_min`.
-    fn rise(&self, scope: &Scope, harm: Harm, line: &[Cell], share_min: f64) -> Option<Anomaly> {
+    fn rise(&self, scope: &Scope, harm: Harm, line: &[MinuteTotals], share_min: f64) -> Option<Anomaly> {
         let against_all = self.change_point(harm, line, share_min, (SEARCHED / MINUTE) as usize, usize::MAX);
         let against_recent = self.change_point(harm, line, share_min, YOUNG, SHORT_BASELINE);
         let anomalies = against_all
@@ -215,12 +218,12 @@ impl Detector<'_> {
     fn change_point(
         &self,
         harm: Harm,
-        line: &[Cell],
+        line: &[MinuteTotals],
         share_min: f64,
         searched: usize,
         baseline_max: usize,
     ) -> Option<ChangePoint> {
-        let mut after = Cell::default();
+        let mut after = MinuteTotals::default();
         let mut best: Option<ChangePoint> = None;
         for onset in (line.len().saturating_sub(searched)..line.len()).rev() {
             after.add(&line[onset]);
@@ -228,11 +231,11 @@ impl Detector<'_> {
                 continue;
             }
             let baseline = onset.saturating_sub(baseline_max)..onset;
-            let before = Cell::sum(&line[baseline.clone()]);
+            let before = MinuteTotals::sum(&line[baseline.clone()]);
             if !self.is_large_rise(harm, &baseline, &before, &after) {
                 continue;
             }
-            let both = Cell::sum(&[before, after]);
+            let both = MinuteTotals::sum(&[before, after]);
             let ratio =
                 before.likelihood(before.share()) + after.likelihood(after.share()) - both.likelihood(both.share());
             if ratio
@@ -250,7 +253,7 @@ impl Detector<'_> {
     }
 
     /// `before` is the sum of the baseline's minutes, and `after` that of all later ones.
-    fn is_large_rise(&self, harm: Harm, baseline: &Range<usize>, before: &Cell, after: &Cell) -> bool {
+    fn is_large_rise(&self, harm: Harm, baseline: &Range<usize>, before: &MinuteTotals, after: &MinuteTotals) -> bool {
         let minutes = self.is_undisturbed[baseline.clone()]
             .iter()
             .filter(|is_usable| **is_usable)
@@ -264,20 +267,20 @@ impl Detector<'_> {
             hits_per_second * self.history.seconds(baseline.end..self.history.minutes()) * after.spans / after.requests;
         let has_more_hits = after.hits >= expected + (expected / 2.0).max(4.0 * expected.sqrt());
         let is_outage = harm == Harm::Failure && after.share() > 0.9;
-        let odds = |cell: &Cell| cell.expected_share() / (1.0 - cell.expected_share());
+        let odds = |cell: &MinuteTotals| cell.expected_share() / (1.0 - cell.expected_share());
         odds(after) >= ODDS_MIN * odds(before) && (has_more_hits || is_outage)
     }
 
     /// The anomaly after a change point. If it has paused for long, only its latest part counts.
-    fn anomaly_at(&self, scope: &Scope, harm: Harm, line: &[Cell], point: &ChangePoint) -> Anomaly {
+    fn anomaly_at(&self, scope: &Scope, harm: Harm, line: &[MinuteTotals], point: &ChangePoint) -> Anomaly {
         let onset = point.baseline.end;
         let before = &line[point.baseline.clone()];
         let after = &line[onset..];
         let dispersion = dispersion(before);
         let beginning_at = |minute: usize, healthy_from: usize| {
             let mut anomaly = Anomaly {
-                usual: Cell::sum(before).expected_share(),
-                unusual: Cell::sum(&line[minute..]).expected_share(),
+                usual: MinuteTotals::sum(before).expected_share(),
+                unusual: MinuteTotals::sum(&line[minute..]).expected_share(),
                 dispersion,
                 evidence: point.log_likelihood_ratio / dispersion,
                 ..Anomaly::new(scope, harm, self.history.time_of(minute))
@@ -316,7 +319,7 @@ impl Percentile {
     }
 }
 
-fn latency_limits(harm: Harm, baseline: &[Tally]) -> Vec<LatencyLimit> {
+fn latency_limits(harm: Harm, baseline: &[SpanTally]) -> Vec<LatencyLimit> {
     let all = durations_of(baseline);
     let limit = |percentile: Percentile| {
         let is_measurable = all.spans as f64 * (1.0 - percentile.quantile()) >= 2.0;
@@ -333,8 +336,8 @@ fn latency_limits(harm: Harm, baseline: &[Tally]) -> Vec<LatencyLimit> {
 }
 
 /// The sum of the minutes' histograms. One slot for each bucket is several times quicker than merging the minutes.
-fn durations_of(minutes: &[Tally]) -> Tally {
-    let mut all = Tally::default();
+fn durations_of(minutes: &[SpanTally]) -> SpanTally {
+    let mut all = SpanTally::default();
     let mut weights = Vec::new();
     for tally in minutes {
         all.spans = all.spans.saturating_add(tally.spans);
@@ -353,11 +356,11 @@ fn durations_of(minutes: &[Tally]) -> Tally {
 
 /// Pearson's factor by which the hits of these minutes vary more than independent ones; at least 1. The worst tenth of the minutes
 /// is left out, so that a blip does not hide the outage that follows it.
-pub(crate) fn dispersion(line: &[Cell]) -> f64 {
+pub(crate) fn dispersion(line: &[MinuteTotals]) -> f64 {
     let mut cells = Vec::from_iter(line.iter().copied().filter(|cell| cell.spans > 0.0));
     cells.sort_by(|a, b| a.share().total_cmp(&b.share()));
     cells.truncate(cells.len() * 9 / 10);
-    let share = Cell::sum(&cells).expected_share();
+    let share = MinuteTotals::sum(&cells).expected_share();
     let squares = cells
         .iter()
         .map(|cell| (cell.hits - cell.spans * share).powi(2) / (cell.spans * share * (1.0 - share)));

@@ -16,7 +16,7 @@ use crate::anomaly::{Anomaly, Harm};
 use crate::answer::{Cause, Note, NoteKind};
 use crate::attribution::{Round, SAMPLED_HITS_MIN};
 use crate::constants::{SCANNED_SPANS, TOGETHER};
-use crate::history::{Cell, History, Scope};
+use crate::history::{History, MinuteTotals, Scope};
 use crate::question::{scan, search_for, seconds_between};
 use crate::sampling::{add_details, count, observe};
 use crate::seasonality::{EarlierDays, SEASONAL};
@@ -219,7 +219,7 @@ impl<S: Store> Diagnoser<'_, S> {
             .line(self.history)
             .filter(|_| lead.harm == Harm::Lag)
             .unwrap_or_default();
-        let wait = (line.iter().map(Cell::hit_millis).fold(0.0, f64::max) / 1e3) as u64;
+        let wait = (line.iter().map(MinuteTotals::hit_millis).fold(0.0, f64::max) / 1e3) as u64;
         let recent = lead
             .seen
             .saturating_sub((3 * lead.seconds_for_hits()).clamp(WINDOW, 6 * WINDOW) + wait);
@@ -248,11 +248,11 @@ impl<S: Store> Diagnoser<'_, S> {
             Harm::Failure => lead.seconds_for_hits() <= lead.seen.saturating_sub(from),
             _ => lead.hit_millis >= LONG_MILLIS,
         };
-        let is_cut = may_be_long
+        let is_truncated = may_be_long
             && is_sparse
             && !is_narrowed
             && lead.sampled_hits(&observed.requests, windows.new).len() < SAMPLED_HITS_MIN;
-        if is_cut {
+        if is_truncated {
             let seconds = lead.seconds_for_hits().clamp(TOGETHER / 2, WINDOW / 2) + (lead.hit_millis / 1e3) as u64;
             whole[0].window.start_unix_nanos = from.max(lead.seen.saturating_sub(seconds)) * SECOND;
             whole[0].stride = Stride::NONE;
@@ -269,14 +269,14 @@ impl<S: Store> Diagnoser<'_, S> {
             windows,
             group: group.to_vec(),
             counted: counted.cloned().collect(),
-            has_onset: has_onset && !is_cut,
+            has_onset: has_onset && !is_truncated,
             is_narrowed,
             is_sparse,
         };
         let now = self.history.end;
         let (causes, notes) = store.compute(move || round.judge(now)).await?;
         // Details cost most. A multiple of a stride reads a part of its chunks.
-        for scan in scans.iter_mut().filter(|_| !is_cut) {
+        for scan in scans.iter_mut().filter(|_| !is_truncated) {
             let step = scan.stride.steps[0];
             scan.stride = Stride::every(store.step(scan.window, SPANS_MIN).next_multiple_of(step));
         }

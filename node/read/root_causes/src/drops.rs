@@ -9,7 +9,7 @@ use counts::Series;
 use crate::absence::NONE;
 use crate::anomaly::{Anomaly, Harm};
 use crate::constants::{BASELINE, BASELINE_MIN, SEARCHED, SPANS_MIN, STEADY};
-use crate::history::{Cell, History, Scope};
+use crate::history::{History, MinuteTotals, Scope};
 use crate::question::seconds_between;
 use crate::traffic::Traffic;
 use comparison::{MINUTE, SECOND};
@@ -23,7 +23,7 @@ const LATE: u64 = 30;
 
 struct Candidate<'a> {
     history: &'a History,
-    line: &'a [Cell],
+    line: &'a [MinuteTotals],
     /// From the onset to the last minute that is judged.
     minutes: Range<usize>,
     /// Requests per second.
@@ -34,7 +34,7 @@ struct Candidate<'a> {
 }
 
 /// An abrupt drop of steady traffic in the last hour. The caller judges its evidence.
-pub(crate) fn traffic_drop(history: &History, scope: &Scope, line: &[Cell]) -> Option<Anomaly> {
+pub(crate) fn traffic_drop(history: &History, scope: &Scope, line: &[MinuteTotals]) -> Option<Anomaly> {
     let found = Candidate::find(history, scope, line).filter(|found| {
         let per_minute = 60.0 * found.rate_before;
         was_steady(history, scope, &line[..found.minutes.start], per_minute, found.weight) && found.is_abrupt()
@@ -48,11 +48,18 @@ pub(crate) fn traffic_drop(history: &History, scope: &Scope, line: &[Cell]) -> O
 
 /// Whether requests ran through the first minutes of `history`, which `line` has. Jobs, bots and load tests begin and pause while
 /// other requests go on, and their end is no outage. A span stands for `weight` requests.
-pub(crate) fn was_steady(history: &History, scope: &Scope, line: &[Cell], per_minute: f64, weight: f64) -> bool {
+pub(crate) fn was_steady(
+    history: &History,
+    scope: &Scope,
+    line: &[MinuteTotals],
+    per_minute: f64,
+    weight: f64,
+) -> bool {
     let is_undisturbed = history.undisturbed_minutes(&history.disturbed(&scope.environment, None));
     let before = Vec::from_iter((0..line.len()).filter(|at| is_undisturbed[*at]).map(|at| line[at]));
     let length = ((2.0 * SPANS_MIN * weight / per_minute).ceil() as usize).max(3);
-    let is_pause = |cells: &&[Cell]| Cell::sum(cells).requests < STEADY * STEADY * per_minute * length as f64;
+    let is_pause =
+        |cells: &&[MinuteTotals]| MinuteTotals::sum(cells).requests < STEADY * STEADY * per_minute * length as f64;
     let ran_from_start = before
         .chunks_exact(length)
         .next()
@@ -62,7 +69,7 @@ pub(crate) fn was_steady(history: &History, scope: &Scope, line: &[Cell], per_mi
 }
 
 impl<'a> Candidate<'a> {
-    fn find(history: &'a History, scope: &Scope, line: &'a [Cell]) -> Option<Self> {
+    fn find(history: &'a History, scope: &Scope, line: &'a [MinuteTotals]) -> Option<Self> {
         let first = history.is_active.iter().position(|is_active| *is_active)?;
         let searched = history.end.saturating_sub(SEARCHED / SECOND)..history.arrived_until(scope).saturating_sub(LATE);
         let disturbed = history.disturbed(&scope.environment, None);
@@ -73,8 +80,9 @@ impl<'a> Candidate<'a> {
         let [rate_before, rate_after] = fall.rates;
         let minutes = history.minute_of(fallen.start_unix_nanos / SECOND)
             ..history.minute_of((fallen.end_unix_nanos + 1) / SECOND);
-        let before = Cell::sum(&line[minutes.start.saturating_sub((BASELINE / MINUTE) as usize)..minutes.start]);
-        let after = Cell::sum(&line[minutes.clone()]);
+        let before =
+            MinuteTotals::sum(&line[minutes.start.saturating_sub((BASELINE / MINUTE) as usize)..minutes.start]);
+        let after = MinuteTotals::sum(&line[minutes.clone()]);
         let heaviest = history.heaviest_since(history.time_of(minutes.start - 1), before.requests / before.spans);
         let weight = heaviest.max(after.requests / after.spans.max(1.0));
         Some(Self {
@@ -90,7 +98,7 @@ impl<'a> Candidate<'a> {
     /// The log-likelihood ratio of two Poisson rates.
     fn evidence(&self) -> f64 {
         let expected = self.rate_before * self.history.seconds(self.minutes.clone()) / self.weight;
-        let observed = Cell::sum(&self.line[self.minutes.clone()]).requests / self.weight;
+        let observed = MinuteTotals::sum(&self.line[self.minutes.clone()]).requests / self.weight;
         expected - observed + observed * (observed.max(1e-9) / expected).ln()
     }
 
@@ -98,7 +106,7 @@ impl<'a> Candidate<'a> {
     fn is_abrupt(&self) -> bool {
         let last = self.minutes.start.saturating_sub(BASELINE_MIN)..self.minutes.start - 1;
         let steady_spans = ABRUPT * 60.0 * self.rate_before * last.len() as f64 / self.weight;
-        let was_busy = Cell::sum(&self.line[last]).requests / self.weight >= steady_spans - steady_spans.sqrt();
+        let was_busy = MinuteTotals::sum(&self.line[last]).requests / self.weight >= steady_spans - steady_spans.sqrt();
         was_busy || self.rate_after <= NONE * self.rate_before
     }
 
@@ -106,8 +114,8 @@ impl<'a> Candidate<'a> {
     fn onset_second(&self) -> u64 {
         let onset = self.minutes.start;
         let rate_left = self.rate_after.min(STEADY * self.rate_before);
-        let seconds =
-            (Cell::sum(&self.line[onset - 1..=onset]).requests - 120.0 * rate_left) / (self.rate_before - rate_left);
+        let seconds = (MinuteTotals::sum(&self.line[onset - 1..=onset]).requests - 120.0 * rate_left)
+            / (self.rate_before - rate_left);
         let latest = if self.line[onset].spans > 0.0 { 120.0 } else { 60.0 };
         self.history.time_of(onset - 1) + seconds.clamp(0.0, latest) as u64
     }

@@ -14,7 +14,7 @@ use crate::absence::Absence;
 use crate::answer::{Cause, Changes};
 use crate::comparing::without_cause;
 use crate::constants::{CAUSES_MAX, LEVEL, TRACES_MIN};
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use comparison::answer::{Outcome, Sides, rounded};
 use comparison::conditions::{all_of, resource_condition};
 use comparison::facts::{Request, Requests};
@@ -55,7 +55,7 @@ pub(crate) fn split(all: Requests) -> Vec<Requests> {
 }
 
 /// The significance level of each part, so that more environments give no more false findings.
-pub(crate) fn level(parts: &[Observed]) -> f64 {
+pub(crate) fn level(parts: &[ObservedSample]) -> f64 {
     let tested = parts.iter().filter(|part| part.requests.traces().count() >= TRACES_MIN);
     LEVEL / tested.count().max(1) as f64
 }
@@ -74,7 +74,7 @@ fn environment_of<'a>(all: &'a Requests, service: &str) -> &'a str {
 
 impl Survey {
     /// One survey from those of the `parts`. `has_window` is whether they have compared the same times.
-    pub(crate) fn of_parts(parts: &[Observed], mut surveys: Vec<Self>, has_window: bool) -> Self {
+    pub(crate) fn of_parts(parts: &[ObservedSample], mut surveys: Vec<Self>, has_window: bool) -> Self {
         if let [only] = parts
             && names(&only.requests, |_| true).len() <= 1
         {
@@ -86,7 +86,7 @@ impl Survey {
                 .for_each(|cause| cause.environment.clear());
             return survey;
         }
-        let traces = |part: &Observed| {
+        let traces = |part: &ObservedSample| {
             part.requests
                 .traces()
                 .map(|trace| part.weight_of(&trace[0]))

@@ -15,7 +15,7 @@ use hashbrown::HashMap;
 use model::TraceId;
 
 use crate::answer::hits;
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use crate::question::Windows;
 use comparison::facts::{Measure, Request};
 use comparison::findings::Effect;
@@ -74,7 +74,7 @@ pub(crate) fn timed_out<'a>(effect: &'a Effect<'a>) -> Option<&'a str> {
 }
 
 /// The milliseconds of a timeout that has been lowered, and those that the calls usually take.
-pub(crate) fn lowered_timeout(observed: &Observed, effect: &Effect<'_>) -> Option<[f64; 2]> {
+pub(crate) fn lowered_timeout(observed: &ObservedSample, effect: &Effect<'_>) -> Option<[f64; 2]> {
     let (all, peer, table) = (&observed.requests, timed_out(effect)?, effect.difference.table);
     let longest = |row: &Request, measure| {
         let of_peer = all
@@ -97,7 +97,7 @@ pub(crate) fn lowered_timeout(observed: &Observed, effect: &Effect<'_>) -> Optio
 }
 
 /// The pods that used to answer at the addresses at which calls fail, and have sent nothing since the onset.
-pub(crate) fn silent_pods<'a>(observed: &'a Observed, effect: &Effect<'_>, since: u64) -> Vec<&'a str> {
+pub(crate) fn silent_pods<'a>(observed: &'a ObservedSample, effect: &Effect<'_>, since: u64) -> Vec<&'a str> {
     let (all, callee) = (&observed.requests, effect.fact.peer());
     let failures = hits(effect).flat_map(|row| all.facts_of(row, Measure::Failure));
     let addresses = BTreeSet::from_iter(
@@ -124,7 +124,7 @@ pub(crate) fn silent_pods<'a>(observed: &'a Observed, effect: &Effect<'_>, since
 }
 
 /// Whether the added time of a link passes before the callee begins, while the callee works far more than before.
-pub(crate) fn is_queueing(observed: &Observed, effect: &Effect<'_>, windows: Windows) -> bool {
+pub(crate) fn is_queueing(observed: &ObservedSample, effect: &Effect<'_>, windows: Windows) -> bool {
     let (all, table) = (&observed.requests, effect.difference.table);
     let old = table.requests[table.old_rows()].iter().copied();
     let queued = f64::from(all.quantile_of(hits(effect), Measure::Queued, 0.5))
@@ -147,7 +147,11 @@ pub(crate) fn is_queueing(observed: &Observed, effect: &Effect<'_>, windows: Win
 
 /// Moves each difference that follows from another one to that one's `fallout`, with its impact. `times` has a table for each
 /// time.
-pub(crate) fn fold<'a>(observed: &'a Observed, times: &[Table<'_>], mut all: Vec<Evidence<'a>>) -> Vec<Evidence<'a>> {
+pub(crate) fn fold<'a>(
+    observed: &'a ObservedSample,
+    times: &[Table<'_>],
+    mut all: Vec<Evidence<'a>>,
+) -> Vec<Evidence<'a>> {
     let weights = |one: &Evidence<'_>| {
         HashMap::<TraceId, f32>::from_iter(hits(one.effect).map(|row| (row.trace, row.sampling_weight)))
     };
@@ -229,13 +233,13 @@ impl Origins {
 }
 
 /// Whether calls time out at a pod that has stopped. The other pods are then slow because they have its load.
-fn has_silent_pods(observed: &Observed, one: &Evidence<'_>) -> bool {
+fn has_silent_pods(observed: &ObservedSample, one: &Evidence<'_>) -> bool {
     let starts = Vec::from_iter(BTreeSet::from_iter(hits(one.effect).map(|row| row.start_unix_nanos)));
     timed_out(one.effect).is_some() && !silent_pods(observed, one.effect, starts[starts.len() / 10]).is_empty()
 }
 
 /// A service, and those that it reaches.
-fn services_below<'a>(observed: &'a Observed, service: &'a str) -> BTreeSet<&'a str> {
+fn services_below<'a>(observed: &'a ObservedSample, service: &'a str) -> BTreeSet<&'a str> {
     let (mut below, mut open) = (BTreeSet::from([service]), vec![service]);
     while let Some(caller) = open.pop() {
         let called = observed

@@ -10,7 +10,7 @@ use counts::Series;
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::constants::{BASELINE, MISSING_MIN, SEARCHED, STALE, STEADY};
-use crate::history::{Cell, Gap, History, Scope};
+use crate::history::{Gap, History, MinuteTotals, Scope};
 use comparison::{MINUTE, SECOND};
 
 /// A shorter gap is never taken for a drop in traffic.
@@ -33,7 +33,7 @@ struct Estimate {
 
 impl Estimate {
     /// `None` if the requests of `line` have no gap, or were not steady before it.
-    fn of(history: &History, line: &[Cell]) -> Option<Self> {
+    fn of(history: &History, line: &[MinuteTotals]) -> Option<Self> {
         let first = line.iter().position(|cell| cell.spans > 0.0)?;
         let last = line.iter().rposition(|cell| cell.spans > 0.0)?;
         let mut recent = line[first.max(last.saturating_sub((BASELINE / MINUTE) as usize))..=last].to_vec();
@@ -41,8 +41,8 @@ impl Estimate {
         let median = recent[recent.len() / 2];
         let busy = line.iter().rposition(|cell| cell.requests > STEADY * median.requests)?;
         let before = &line[first.max(busy.saturating_sub(3))..busy];
-        let per_minute = (Cell::sum(before).requests / before.len().max(1) as f64).max(line[busy].requests);
-        let arrived = Cell::sum(&line[busy..line.len().min(busy + 2)]).requests;
+        let per_minute = (MinuteTotals::sum(before).requests / before.len().max(1) as f64).max(line[busy].requests);
+        let arrived = MinuteTotals::sum(&line[busy..line.len().min(busy + 2)]).requests;
         let since = history.time_of(busy) + (60.0 * arrived / per_minute) as u64;
         let seconds = history.end.saturating_sub(since);
         let weight = history.heaviest_since(history.time_of(busy), median.requests / median.spans.max(1.0));
@@ -58,11 +58,11 @@ impl Estimate {
 
 /// The gap of a service, or else those of its operations, which other pods may serve.
 fn estimates(history: &History, operations: &[Series<'_>]) -> Vec<(Scope, Estimate)> {
-    let (mut found, mut total) = (Vec::new(), vec![Cell::default(); history.minutes()]);
+    let (mut found, mut total) = (Vec::new(), vec![MinuteTotals::default(); history.minutes()]);
     for series in operations.iter().filter(|series| series.key.is_incoming()) {
-        let mut line = vec![Cell::default(); history.minutes()];
+        let mut line = vec![MinuteTotals::default(); history.minutes()];
         for (at, tally) in series.points() {
-            line[at as usize] = Cell::of(&tally, None);
+            line[at as usize] = MinuteTotals::of(&tally, None);
             total[at as usize].add(&line[at as usize]);
         }
         found.extend(Estimate::of(history, &line).map(|gap| (Scope::of(series.key), gap)));

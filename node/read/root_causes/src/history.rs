@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
-use counts::{Breakdown, Key, Plan, Series, Service, Sum, Table, Tally, bucket_nanos};
+use counts::{Breakdown, Key, Plan, Series, Service, SpanTally, Sum, Table, bucket_nanos};
 use model::weight::Schedule;
 use query::SearchPlan;
 use serde::{Deserialize, Serialize};
@@ -116,7 +116,8 @@ impl Scope {
 
 /// Whether counts have a sampled operation under this name. They have an empty name for the long ones, which samples cut.
 pub(crate) fn is_counted_as(counted: &str, sampled: &str) -> bool {
-    conventions::is_named_by(counted, sampled) || (counted.is_empty() && comparison::conditions::may_be_cut(sampled))
+    conventions::is_named_by(counted, sampled)
+        || (counted.is_empty() && comparison::conditions::may_be_truncated(sampled))
 }
 
 /// The latest time of a service or an operation, in which most of its usual requests are missing.
@@ -346,28 +347,33 @@ impl History {
     }
 
     /// By minute, the sum of the chosen series of one of its tables.
-    pub(crate) fn line(&self, table: &Table, is_chosen: impl Fn(&Key) -> bool, limit: Option<f64>) -> Vec<Cell> {
+    pub(crate) fn line(
+        &self,
+        table: &Table,
+        is_chosen: impl Fn(&Key) -> bool,
+        limit: Option<f64>,
+    ) -> Vec<MinuteTotals> {
         self.sum_by_minute(table.series_where(is_chosen), limit)
     }
 
     /// [`History::line`] for the series of a scope, in the table of operations or of lags.
-    pub(crate) fn scope_line(&self, table: &Table, scope: &Scope, limit: Option<f64>) -> Vec<Cell> {
+    pub(crate) fn scope_line(&self, table: &Table, scope: &Scope, limit: Option<f64>) -> Vec<MinuteTotals> {
         let of_service = table.series_of(&scope.counted_service());
         self.sum_by_minute(of_service.filter(|series| scope.has(series.key)), limit)
     }
 
-    fn sum_by_minute<'a>(&self, chosen: impl Iterator<Item = Series<'a>>, limit: Option<f64>) -> Vec<Cell> {
-        let mut line = vec![Cell::default(); self.minutes()];
+    fn sum_by_minute<'a>(&self, chosen: impl Iterator<Item = Series<'a>>, limit: Option<f64>) -> Vec<MinuteTotals> {
+        let mut line = vec![MinuteTotals::default(); self.minutes()];
         for series in chosen {
             series
                 .points()
-                .for_each(|(at, tally)| line[at as usize].add(&Cell::of(&tally, limit)));
+                .for_each(|(at, tally)| line[at as usize].add(&MinuteTotals::of(&tally, limit)));
         }
         line
     }
 
     /// By minute, the failures among all requests to a service, also among those that begin in it.
-    pub(crate) fn service_line(&self, scope: &Scope) -> Vec<Cell> {
+    pub(crate) fn service_line(&self, scope: &Scope) -> Vec<MinuteTotals> {
         self.sum_by_minute(self.operations.series_of(&scope.counted_service()), None)
     }
 
@@ -382,8 +388,8 @@ impl History {
         services.map(last_minute).collect()
     }
 
-    pub(crate) fn tallies(&self, series: &Series<'_>) -> Vec<Tally> {
-        let mut tallies = vec![Tally::default(); self.minutes()];
+    pub(crate) fn tallies(&self, series: &Series<'_>) -> Vec<SpanTally> {
+        let mut tallies = vec![SpanTally::default(); self.minutes()];
         series.points().for_each(|(at, tally)| tallies[at as usize] = tally);
         tallies
     }
@@ -433,7 +439,7 @@ fn discount_rate_changes(operations: Table, rates: &Schedule, first_minute: u64,
 
 /// The requests of one or more minutes.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Cell {
+pub(crate) struct MinuteTotals {
     pub(crate) spans: f64,
     /// With sampling weights.
     pub(crate) requests: f64,
@@ -444,9 +450,9 @@ pub(crate) struct Cell {
     millis: f64,
 }
 
-impl Cell {
+impl MinuteTotals {
     /// Hits take at least `limit` milliseconds; without one they are the failures.
-    pub(crate) fn of(tally: &Tally, limit: Option<f64>) -> Self {
+    pub(crate) fn of(tally: &SpanTally, limit: Option<f64>) -> Self {
         let per_weight = tally.spans as f64 / tally.weight.max(1) as f64;
         let mut cell = Self {
             spans: tally.spans as f64,

@@ -6,7 +6,6 @@
 //! Invariant: unless the impact is an estimate, a service's filter finds its affected requests in that time, and no others.
 
 use std::collections::BTreeMap;
-use std::iter::Sum;
 use std::ops::Range;
 
 use counts::{ExactSteps, Plan, Table, first_nanos_reaching};
@@ -15,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::anomaly::{Anomaly, Harm};
 use crate::chart::{Chart, RequestCount};
 use crate::constants::SCANNED_SPANS;
-use crate::history::{Cell, History, Scope, plan};
+use crate::history::{History, MinuteTotals, Scope, plan};
 use crate::question::seconds_between;
 use comparison::SECOND;
 use comparison::conditions::{all_of, any_of, operation_is};
@@ -376,7 +375,7 @@ impl<S: Store> Measurement<'_, S> {
         let harmed = part(seconds);
 
         let count = |service: &Suffering<'_>, anomaly: &Anomaly| {
-            let cell = Cell::sum(&line(anomaly)[harmed.clone()]);
+            let cell = MinuteTotals::sum(&line(anomaly)[harmed.clone()]);
             let requests = cell.requests * service.part_of(anomaly);
             RequestCount::rounded(requests, requests * cell.share())
         };
@@ -406,11 +405,11 @@ pub(crate) fn by_second(store: &impl Store, seconds: &Range<u64>) -> Option<Plan
     })
 }
 
-fn line_by_second(table: &Table, scope: &Scope, limit: Option<f64>, length: usize) -> Vec<Cell> {
-    let mut line = vec![Cell::default(); length];
+fn line_by_second(table: &Table, scope: &Scope, limit: Option<f64>, length: usize) -> Vec<MinuteTotals> {
+    let mut line = vec![MinuteTotals::default(); length];
     for series in table.series_where(|key| scope.has_unfolded(key)) {
         for (second, tally) in series.points() {
-            line[second as usize].add(&Cell::of(&tally, limit));
+            line[second as usize].add(&MinuteTotals::of(&tally, limit));
         }
     }
     line

@@ -27,7 +27,7 @@ use crate::environments::{self, Survey};
 use crate::gaps::CONFIRMED;
 use crate::grouping;
 use crate::history::{Gap, History};
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use crate::pending::pending_changes;
 use crate::question::Question;
 use crate::ranking::NOTES_MAX;
@@ -37,7 +37,7 @@ use crate::seasonality::{EarlierDays, SEASONAL};
 use crate::traffic::{Environments, STEP, Traffic};
 use crate::watch::{Purpose, Watch};
 use comparison::SECOND;
-use comparison::answer::{Outcome, Verdict};
+use comparison::answer::{ComparisonVerdict, Outcome};
 use comparison::details::CLUES_MAX;
 use comparison::differences::Thresholds;
 use comparison::facts::Measure;
@@ -143,7 +143,7 @@ impl Question {
             None => self.in_last_hour(store, thresholds, &watch).await?,
         };
         let mut changes = changes.finish();
-        if changes.result.verdict == Verdict::Same {
+        if changes.result.verdict == ComparisonVerdict::Same {
             let history = match history {
                 Some(history) => history,
                 None => watch.with_disturbances(History::recent(store, self.end_unix_nanos / SECOND).await?),
@@ -222,7 +222,7 @@ impl Question {
         }
 
         let is_conclusive =
-            changes.result.verdict == Verdict::Changed || method.counts_are_conclusive(&changes, &history);
+            changes.result.verdict == ComparisonVerdict::Changed || method.counts_are_conclusive(&changes, &history);
         if unconfirmed.iter().any(|cause| cause.has_lag) {
             Box::pin(history.add_lags(store)).await?;
         }
@@ -246,9 +246,9 @@ impl Question {
             changes.start = changes.causes.first().map_or(changes.start, |cause| cause.since);
         }
         // `finish` replaces this verdict if there is a cause.
-        if is_conclusive && changes.result.verdict != Verdict::Same {
+        if is_conclusive && changes.result.verdict != ComparisonVerdict::Same {
             changes.result = Outcome {
-                verdict: Verdict::Same,
+                verdict: ComparisonVerdict::Same,
                 message: "nothing changed that has an unusual or lasting impact".to_owned(),
             };
         }
@@ -304,7 +304,7 @@ impl Question {
         let thresholds = thresholds.clone();
         let analysing = store.compute(move || {
             let (window, level) = (question.window(), environments::level(&parts));
-            let of_part = |(observed, mut traffic): (&Observed, Traffic)| {
+            let of_part = |(observed, mut traffic): (&ObservedSample, Traffic)| {
                 let mut changes = question.explain(observed, &thresholds, level, depth.steps);
                 changes.sampled = is_partial;
                 changes.notes.extend(observed.releases.notes(window));
@@ -462,8 +462,8 @@ impl Question {
 }
 
 /// By part: the environments in which its requests enter. The only part has all traffic.
-fn entry_environments(parts: &[Observed]) -> Vec<Environments> {
-    let of_part = |Observed { requests, .. }: &Observed| {
+fn entry_environments(parts: &[ObservedSample]) -> Vec<Environments> {
+    let of_part = |ObservedSample { requests, .. }: &ObservedSample| {
         let names = environments::names(requests, |row| requests.value_of(row, Measure::Entry).is_some());
         names.into_iter().map(str::to_owned).collect()
     };

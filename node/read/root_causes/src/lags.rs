@@ -6,7 +6,7 @@ use comparison::SECOND;
 use comparison::facts::Measure;
 use comparison::store::Store;
 use counts::definitions::CONSUMER;
-use counts::{Key, Service, Table, Tally};
+use counts::{Key, Service, SpanTally, Table};
 use model::weight::ONE;
 
 use crate::constants::SCANNED_SPANS;
@@ -51,7 +51,7 @@ impl History {
                 let taken = row.start_unix_nanos.saturating_add_signed(nanos) / SECOND;
                 (self.start..self.end)
                     .contains(&taken)
-                    .then(|| (key, self.minute_of(taken) as u32, Tally::of(nanos, false, ONE)))
+                    .then(|| (key, self.minute_of(taken) as u32, SpanTally::of(nanos, false, ONE)))
             }));
         }
         self.lags = Some(Table::from_iter(cells));

@@ -5,13 +5,13 @@
 
 use std::cmp::Reverse;
 
-use counts::{Breakdown, HOUR_MINUTES, Plan, Scanning, Table};
+use counts::{Breakdown, HOUR_MINUTES, Plan, ScanPolicy, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::constants::{BASELINE, MISSING_MIN, SEARCHED};
 use crate::drops::{has_moved, was_steady};
-use crate::history::{Cell, History, Scope, plan};
+use crate::history::{History, MinuteTotals, Scope, plan};
 use crate::pending::read_calls;
 use crate::seasonality::EarlierDays;
 use comparison::SECOND;
@@ -106,7 +106,7 @@ pub(crate) async fn update<S: Store>(silent: &mut Vec<SilentService>, store: &S,
 fn silence_of(history: &History, scope: Scope, last_minute: usize) -> Option<SilentService> {
     let since = history.time_of(last_minute + 1);
     let minutes = history.minute_of(since.saturating_sub(BASELINE / SECOND))..last_minute + 1;
-    let usual = Cell::sum(&history.service_line(&scope)[minutes.clone()]);
+    let usual = MinuteTotals::sum(&history.service_line(&scope)[minutes.clone()]);
     let seconds = 60.0 * history.active(minutes).max(1) as f64;
     let weight = history.heaviest_since(since - 60, usual.requests / usual.spans);
     (usual.requests / weight / seconds * (history.end - since) as f64 >= MISSING_MIN).then(|| SilentService {
@@ -127,9 +127,9 @@ async fn judge<S: Store>(stopped: &mut [SilentService], store: &S, history: &His
         let to_service = |key: &counts::Key| key.other.as_ref().is_some_and(|callee| scope.is_of(callee));
         // Its last spans may be a minute later than those of its callers.
         let since = history.minute_of(one.since + 60);
-        one.is_called = Cell::sum(&history.line(&calls, to_service, None)[since..]).spans >= CALLS_MIN;
+        one.is_called = MinuteTotals::sum(&history.line(&calls, to_service, None)[since..]).spans >= CALLS_MIN;
         let line = &history.service_line(&scope)[..history.minute_of(one.since)];
-        let all = Cell::sum(line);
+        let all = MinuteTotals::sum(line);
         let ran_steadily = || was_steady(history, &scope, line, 60.0 * one.rate, all.requests / all.spans);
         one.is_unexpected = (one.is_called || ran_steadily()) && !has_moved(history, &one.absence(now));
     }
@@ -146,7 +146,7 @@ async fn judge<S: Store>(stopped: &mut [SilentService], store: &S, history: &His
     let by_hour = Plan {
         breakdowns: vec![Breakdown::Services],
         needs_same_rules: false,
-        scanning: Scanning::Least,
+        scanning: ScanPolicy::Least,
         ..plan(
             60 * first_hour,
             HOUR_MINUTES.into(),

@@ -8,7 +8,7 @@ use crate::history::Gap;
 use crate::{peers, releases};
 
 /// A sample, with what was derived from it once for all windows.
-pub(crate) struct Observed {
+pub(crate) struct ObservedSample {
     pub(crate) requests: Requests,
     pub(crate) peers: peers::Peers,
     pub(crate) releases: releases::Releases,
@@ -20,7 +20,7 @@ pub(crate) struct Observed {
     pub(crate) late_gaps: Vec<Gap>,
 }
 
-impl Observed {
+impl ObservedSample {
     /// False once nobody waits for the answer, which is then discarded.
     pub(crate) fn is_wanted(&self) -> bool {
         self.budget.check().is_ok()

@@ -9,7 +9,7 @@ use counts::{Breakdown, Key, Peer, Plan, Table};
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::Cause;
 use crate::constants::TOGETHER;
-use crate::history::{Cell, History, Scope, plan};
+use crate::history::{History, MinuteTotals, Scope, plan};
 use comparison::store::Store;
 
 /// Calls pass harm on if they have this part of it. Without an anomaly of their callee, they also have to be that many times worse.
@@ -68,10 +68,13 @@ fn origin_path(history: &History, calls: &Table, group: &[Anomaly]) -> Vec<Scope
     let lead = &group[0];
     let limit = lead.limit.map(|_| 0.0);
     // The failures or milliseconds since the onset, and those that the baseline predicts.
-    let burden = |line: &[Cell]| {
-        let of = |cell: &Cell| limit.map_or(cell.requests * cell.share(), |_| cell.total_hit_millis());
+    let burden = |line: &[MinuteTotals]| {
+        let of = |cell: &MinuteTotals| limit.map_or(cell.requests * cell.share(), |_| cell.total_hit_millis());
         let [start, end, onset] = [lead.baseline.start, lead.baseline.end, lead.since].map(|at| history.minute_of(at));
-        let (before, after) = (Cell::sum(&line[start.min(end)..end]), Cell::sum(&line[onset..]));
+        let (before, after) = (
+            MinuteTotals::sum(&line[start.min(end)..end]),
+            MinuteTotals::sum(&line[onset..]),
+        );
         [of(&after), of(&before) / before.requests.max(1.0) * after.requests]
     };
     let mut path = vec![lead.scope.whole_service()];
@@ -97,7 +100,12 @@ fn origin_path(history: &History, calls: &Table, group: &[Anomaly]) -> Vec<Scope
 }
 
 /// A peer that sends no spans has the namespace of its caller.
-fn lines_by_callee(history: &History, calls: &Table, caller: &Scope, limit: Option<f64>) -> BTreeMap<Scope, Vec<Cell>> {
+fn lines_by_callee(
+    history: &History,
+    calls: &Table,
+    caller: &Scope,
+    limit: Option<f64>,
+) -> BTreeMap<Scope, Vec<MinuteTotals>> {
     let is_own = |key: &Key| key.peer != Peer::Consumed && Scope::of(key).whole_service() == *caller;
     let mut lines = BTreeMap::new();
     for series in calls.series_where(is_own) {
@@ -112,10 +120,10 @@ fn lines_by_callee(history: &History, calls: &Table, caller: &Scope, limit: Opti
         };
         let line = lines
             .entry(callee)
-            .or_insert_with(|| vec![Cell::default(); history.minutes()]);
+            .or_insert_with(|| vec![MinuteTotals::default(); history.minutes()]);
         series
             .points()
-            .for_each(|(at, tally)| line[at as usize].add(&Cell::of(&tally, limit)));
+            .for_each(|(at, tally)| line[at as usize].add(&MinuteTotals::of(&tally, limit)));
     }
     lines.retain(|callee, _| !callee.service.is_empty());
     lines

@@ -8,7 +8,7 @@ use crate::absence::Absence;
 use crate::answer::{Cause, Changes, Note, NoteKind};
 use crate::constants::{CAUSES_MAX, NO_BASELINE};
 use crate::question::Windows;
-use comparison::answer::{Kind, Outcome, Verdict, rounded};
+use comparison::answer::{ComparisonVerdict, Kind, Outcome, rounded};
 use comparison::scan::Sample;
 use comparison::{MINUTE, SECOND};
 
@@ -19,7 +19,7 @@ impl Changes {
     pub(crate) fn without_baseline(windows: Windows) -> Self {
         Self {
             result: Outcome {
-                verdict: Verdict::Inconclusive,
+                verdict: ComparisonVerdict::Inconclusive,
                 message: NO_BASELINE.to_owned(),
             },
             start: windows.new.start_unix_nanos / SECOND,
@@ -88,13 +88,13 @@ impl Changes {
         }
         if let Some(cause) = self.causes.first() {
             self.result = Outcome {
-                verdict: Verdict::Changed,
+                verdict: ComparisonVerdict::Changed,
                 message: cause.message.clone(),
             };
         }
         if let Some(change) = self.pending.first().filter(|_| self.causes.is_empty()) {
             self.result = Outcome {
-                verdict: Verdict::Inconclusive,
+                verdict: ComparisonVerdict::Inconclusive,
                 message: format!(
                     "a change is pending: {}; it is too early to tell whether it lasts",
                     change.message
@@ -105,7 +105,7 @@ impl Changes {
             .notes
             .iter()
             .find(|note| note.kind == NoteKind::Spans)
-            .filter(|_| self.result.verdict == Verdict::Inconclusive)
+            .filter(|_| self.result.verdict == ComparisonVerdict::Inconclusive)
         {
             self.result.message.clone_from(&note.message);
         }

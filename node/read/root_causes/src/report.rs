@@ -2,7 +2,7 @@
 
 use crate::answer::{Cause, Note, NoteKind, Symptom, hits};
 use crate::fallout::silent_pods;
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use crate::question::Windows;
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use comparison::{SECOND, between, is_within};
 pub(crate) const EFFECTS_MAX: usize = 8;
 
 pub(crate) fn causes(
-    observed: &Observed,
+    observed: &ObservedSample,
     suspects: &[Suspect<'_>],
     effects: &[Effect<'_>],
     windows: Windows,
@@ -84,7 +84,7 @@ fn other_models<'e, 'a>(effects: &'e [Effect<'a>]) -> impl Iterator<Item = &'e E
 
 /// A note for each service that saves calls, is a little slower or asks another model, as long as that lasts.
 pub(crate) fn notes(
-    observed: &Observed,
+    observed: &ObservedSample,
     suspects: &[Suspect<'_>],
     effects: &[Effect<'_>],
     windows: Windows,
@@ -124,7 +124,7 @@ pub(crate) fn notes(
     notes
 }
 
-fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &Rules<'_>) -> Cause {
+fn cause(observed: &ObservedSample, suspect: &Suspect<'_>, windows: Windows, rules: &Rules<'_>) -> Cause {
     let (requests, lead) = (&observed.requests, &suspect.evidence[0]);
     let (effect, window) = (lead.effect, windows.new);
     let timeline = Timeline::of(requests, effect, [windows.old, window]);

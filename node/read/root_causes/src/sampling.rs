@@ -7,7 +7,7 @@ use query::source::TimeRange;
 
 use crate::answer::Cause;
 use crate::constants::REQUESTS_MAX;
-use crate::observed::Observed;
+use crate::observed::ObservedSample;
 use crate::question::Question;
 use crate::releases::Releases;
 use crate::traffic::{Environments, Traffic};
@@ -40,7 +40,7 @@ impl Question {
 }
 
 /// Resolves the peers and links of the sample of `scans`, of which the latest is first.
-pub(crate) async fn observe<S: Store>(store: &S, sample: Sample, scans: &[Scan]) -> Result<Observed, S::Error> {
+pub(crate) async fn observe<S: Store>(store: &S, sample: Sample, scans: &[Scan]) -> Result<ObservedSample, S::Error> {
     Ok(observe_parts(store, sample, scans, |all| vec![all]).await?.remove(0))
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn observe_environments<S: Store>(
     store: &S,
     sample: Sample,
     scans: &[Scan],
-) -> Result<Vec<Observed>, S::Error> {
+) -> Result<Vec<ObservedSample>, S::Error> {
     observe_parts(store, sample, scans, environments::split).await
 }
 
@@ -58,7 +58,7 @@ async fn observe_parts<S: Store>(
     sample: Sample,
     scans: &[Scan],
     split: fn(Requests) -> Vec<Requests>,
-) -> Result<Vec<Observed>, S::Error> {
+) -> Result<Vec<ObservedSample>, S::Error> {
     let linked = peers::linked_spans(&sample.requests);
     let mut ends = BTreeMap::new();
     if !linked.is_empty() {
@@ -74,7 +74,7 @@ async fn observe_parts<S: Store>(
         let resolve = |part: Requests| {
             let (requests, peers) = peers::resolve(&part, &ends);
             let releases = Releases::of(&requests);
-            Observed {
+            ObservedSample {
                 requests,
                 peers,
                 releases,

@@ -9,7 +9,7 @@ use counts::Key;
 
 use crate::anomaly::{Anomaly, Harm};
 use crate::constants::STEADY;
-use crate::history::{Cell, History, KNOWN_MINUTES};
+use crate::history::{History, KNOWN_MINUTES, MinuteTotals};
 use comparison::store::Store;
 
 /// The end of a message about a seasonal change.
@@ -50,7 +50,7 @@ pub(crate) struct EarlierDays(Vec<Option<History>>);
 /// A rise in errors or latency, with the sum of its minutes.
 struct Spike<'a> {
     anomaly: &'a Anomaly,
-    total: Cell,
+    total: MinuteTotals,
 }
 
 impl<'a> Spike<'a> {
@@ -59,7 +59,7 @@ impl<'a> Spike<'a> {
         let minutes = today.minute_of(anomaly.since)..today.minute_of(anomaly.seen + 59);
         Self {
             anomaly,
-            total: Cell::sum(line.get(minutes).unwrap_or_default()),
+            total: MinuteTotals::sum(line.get(minutes).unwrap_or_default()),
         }
     }
 
@@ -70,8 +70,8 @@ impl<'a> Spike<'a> {
     }
 
     /// Whether it is not much longer or worse than an episode with these minutes.
-    fn is_similar_to(&self, episode: &[Cell]) -> bool {
-        let earlier = Cell::sum(episode);
+    fn is_similar_to(&self, episode: &[MinuteTotals]) -> bool {
+        let earlier = MinuteTotals::sum(episode);
         let earlier_seconds = 60 * episode.len() as u64;
         let is_longer = self.anomaly.seen > self.anomaly.since + earlier_seconds * 3 / 2 + 120;
         let is_wider = self.total.share() > 2.5 * earlier.share();
@@ -217,7 +217,7 @@ fn earlier_traffic(
     let busy = STEADY * rate * 60.0 * length as f64;
     let mut busiest = 0.0;
     for (at, cells) in line.windows(length).enumerate().take(day.minute_of(since + HOUR)) {
-        let requests = Cell::sum(cells).requests;
+        let requests = MinuteTotals::sum(cells).requests;
         busiest = requests.max(busiest);
         // A job may have run much longer. But where nothing else went on either, only the stored spans may have ended.
         let is_timely = match day.time_of(at) {

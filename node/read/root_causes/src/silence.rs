@@ -5,7 +5,7 @@
 use crate::anomaly::{Anomaly, Harm};
 use crate::answer::Cause;
 use crate::constants::MISSING_MIN;
-use crate::history::{Cell, History};
+use crate::history::{History, MinuteTotals};
 
 const REASON: &str = "either the traffic or its export has stopped";
 
@@ -48,8 +48,8 @@ pub(crate) fn align_onsets(history: &History, anomalies: &mut [Anomaly]) {
 fn began_before(history: &History, drop: &Anomaly, onset: u64) -> bool {
     let line = drop.line(history).unwrap_or_default();
     let minutes = history.minute_of(drop.since + 59)..history.minute_of(onset);
-    let arrived = Cell::sum(line.get(minutes.clone()).unwrap_or_default()).requests;
-    let all = Cell::sum(&line);
+    let arrived = MinuteTotals::sum(line.get(minutes.clone()).unwrap_or_default()).requests;
+    let all = MinuteTotals::sum(&line);
     let missing_spans = (drop.usual * 60.0 * minutes.len() as f64 - arrived) * all.spans / all.requests;
     missing_spans >= MISSING_MIN
 }

@@ -8,8 +8,8 @@ use model::weight::Schedule;
 use query::source::TimeRange;
 
 use crate::constants::{BASELINE, MISSING_MIN, STEADY};
-use crate::history::{Cell, plan};
-use crate::observed::Observed;
+use crate::history::{MinuteTotals, plan};
+use crate::observed::ObservedSample;
 use comparison::statistics::Moments;
 use comparison::{MINUTE, SECOND, between};
 
@@ -95,7 +95,7 @@ impl Traffic {
     }
 
     /// Counts a sample that has skipped no chunk.
-    pub(crate) fn add_sample(&mut self, observed: &Observed) {
+    pub(crate) fn add_sample(&mut self, observed: &ObservedSample) {
         let all = &observed.requests;
         let mut counts = vec![(Vec::new(), Moments::default()); all.operations.entries.len()];
         for row in &all.rows {
@@ -126,7 +126,7 @@ impl Traffic {
     }
 
     /// One operation, with the default key.
-    pub(crate) fn of_minutes(start_unix_nanos: u64, line: &[Cell], ingest_rates: Arc<Schedule>) -> Self {
+    pub(crate) fn of_minutes(start_unix_nanos: u64, line: &[MinuteTotals], ingest_rates: Arc<Schedule>) -> Self {
         Self {
             step: MINUTE,
             starts: (0..line.len() as u64)

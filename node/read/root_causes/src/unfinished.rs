@@ -5,7 +5,7 @@
 //! are long has [its own rule](super::anomaly::Anomaly::has_ended). All times are unix seconds.
 
 use comparison::store::Store;
-use counts::{Key, Series, Table, Tally, bucket_nanos};
+use counts::{Key, Series, SpanTally, Table, bucket_nanos};
 
 use crate::history::{History, KNOWN_MINUTES, LATEST_MINUTES, RECENT, plan};
 
@@ -39,7 +39,7 @@ impl History {
 }
 
 /// The cells of the requests that still run.
-fn running_requests(history: &History) -> impl Iterator<Item = (Key, u32, Tally)> {
+fn running_requests(history: &History) -> impl Iterator<Item = (Key, u32, SpanTally)> {
     history.operations.series().flat_map(|series| {
         let cells = running_in(history, &series).unwrap_or_default();
         cells
@@ -49,7 +49,7 @@ fn running_requests(history: &History) -> impl Iterator<Item = (Key, u32, Tally)
 }
 
 /// By minute. `None` if the operation is quick, or has no finished minute.
-fn running_in(history: &History, series: &Series<'_>) -> Option<Vec<(usize, Tally)>> {
+fn running_in(history: &History, series: &Series<'_>) -> Option<Vec<(usize, SpanTally)>> {
     let longest = series.total().quantile_nanos(FINISHED)?;
     if longest < RUNNING_NANOS_MIN {
         return None;
@@ -58,7 +58,7 @@ fn running_in(history: &History, series: &Series<'_>) -> Option<Vec<(usize, Tall
     let first = series.seen().0 as usize;
     let finished = history.minute_of(history.end.saturating_sub((longest / 1e9).ceil() as u64));
     let recent = first.max(finished.saturating_sub(KNOWN_MINUTES))..finished;
-    let mut usual = Tally::default();
+    let mut usual = SpanTally::default();
     tallies.get(recent.clone())?.iter().for_each(|tally| usual.add(tally));
     let weight_per_span = usual.weight.checked_div(usual.spans)?;
     let seconds = history.seconds(recent);
@@ -72,7 +72,7 @@ fn running_in(history: &History, series: &Series<'_>) -> Option<Vec<(usize, Tall
         // Requests that now fail at once have ended, and must not be counted again as running.
         let missing = usual.weight as f64 / seconds * length - tallies[minute].weight as f64;
         let spans = (expected.min(missing) / weight_per_span as f64).round() as u64;
-        (spans > 0).then(|| (minute, Tally::of_many(spans, 0, false, weight_per_span)))
+        (spans > 0).then(|| (minute, SpanTally::of_many(spans, 0, false, weight_per_span)))
     });
     Some(running.collect())
 }

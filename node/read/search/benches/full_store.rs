@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use catalog::{Catalog, TraceIndexRecord};
+use catalog::{Catalog, IndexKind, IndexRecord};
 use query::source::TimeRange;
 use search::trace::{TraceSources, whole_trace};
 use settings::CompactionSettings;
@@ -129,8 +129,8 @@ async fn receive(fixture: &mut Fixture, round: usize) -> Received {
         let before = reads.load(Ordering::Relaxed);
         fixture.flush().await;
         flush_reads = flush_reads.max(reads.load(Ordering::Relaxed) - before);
-        while let Some(claim) = compactor.next() {
-            compactor.merge(claim, compactor.merger()).await.unwrap();
+        while let Some(reservation) = compactor.next() {
+            compactor.merge(reservation, compactor.merger()).await.unwrap();
             merges += 1;
         }
     }
@@ -165,8 +165,11 @@ async fn index(fixture: &Fixture) {
     }
     let view = fixture.catalog.view();
     let indexes = view.trace_indexes_of(&fixture.tenant);
-    let sum = |(count, entries, bytes), index: &Arc<TraceIndexRecord>| {
-        (count + 1, entries + index.entries, bytes + index.object.bytes)
+    let sum = |(count, entries, bytes), index: &Arc<IndexRecord>| {
+        let IndexKind::TraceIds { entries: own, .. } = index.kind else {
+            return (count, entries, bytes);
+        };
+        (count + 1, entries + own, bytes + index.object.bytes)
     };
     let (count, entries, bytes) = indexes.fold((0, 0, 0), sum);
     println!(

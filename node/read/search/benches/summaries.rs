@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use block::summary::totals::Totals;
 use block::summary::{Details, Group, Service, Summary};
 use catalog::{BlockExtent, BlockRecord, ByteRange, CatalogView, ObjectId};
-use model::cells::{Cell, CellTable, Histogram, INTERVAL_NANOS, interval_of};
+use model::cells::{CellTable, Histogram, INTERVAL_NANOS, SummaryCell, interval_of};
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use query::metrics::Intervals;
@@ -76,7 +76,7 @@ fn histograms() -> [CellTable; 2] {
             totals.add(nanos);
         }
         table.push_histogram(group, 0, CELL_SPANS, &mut histogram);
-        sums.push(Cell {
+        sums.push(SummaryCell {
             group,
             interval: 0,
             spans: CELL_SPANS,
@@ -111,11 +111,11 @@ async fn fill(fixture: &mut Fixture, thinned_days: u32) -> u64 {
             });
             for interval in first..end {
                 let variant = (group * VARIANTS + interval % VARIANTS) as usize;
-                summary.cells.push(Cell {
+                summary.cells.push(SummaryCell {
                     interval,
                     ..histograms[variant]
                 });
-                summary.totals.push(Cell {
+                summary.totals.push(SummaryCell {
                     interval,
                     ..totals[variant]
                 });

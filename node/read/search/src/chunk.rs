@@ -93,9 +93,9 @@ impl<'a> TableChunk<'a> {
             ColumnRef::InstrumentationName => self.scope_column(ResourceField::Text(SCOPE_NAME))?,
             ColumnRef::InstrumentationVersion => self.scope_column(ResourceField::Text(SCOPE_VERSION))?,
             ColumnRef::Attribute(Scope::Span, key) => {
-                match self.expansion.map_or(Ok(None), |all| all.tail(table, key))? {
+                match self.expansion.map_or(Ok(None), |all| all.overflow(table, key))? {
                     Some(columns) => columns,
-                    None => nested::tail_attribute(table.tail(), key.as_bytes())?,
+                    None => nested::overflow_attribute(table.overflow(), key.as_bytes())?,
                 }
             }
             ColumnRef::Attribute(Scope::Resource, key) => {
@@ -296,7 +296,7 @@ impl Chunk for TableChunk<'_> {
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         let keys = match scope {
-            Scope::Span => nested::tail_keys(self.table.tail()).and_then(|mut keys| {
+            Scope::Span => nested::overflow_keys(self.table.overflow()).and_then(|mut keys| {
                 let of_columns = self.table.attribute_keys();
                 keys.extend(of_columns.filter_map(|key| std::str::from_utf8(key).ok().map(Arc::from)));
                 expansion::with_keys(*self, scope, keys)

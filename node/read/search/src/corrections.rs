@@ -36,7 +36,7 @@ use query::budget::Limits;
 use query::codec::{Codec, Malformed, decode};
 use query::reason::{Code, Reason};
 use query::source::TimeRange;
-use shard::read::cache::{Key, Kind, Pool, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind, Pool};
 
 use self::counting::Failure;
 use self::long_traces::LongTraceIndex;
@@ -179,7 +179,7 @@ impl Key for CorrectionKey {
         cached.bytes + size_of_val(self.blocks.as_slice()) + size_of_val(self.parts.as_slice()) + self.measure.len()
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         self.blocks.iter().all(|id| stored.has_block(*id)) && self.parts.iter().all(|part| part.is_unflushed(stored))
     }
 }

@@ -123,7 +123,7 @@ pub struct TraceAnswer {
     /// OTLP `TracesData`; empty when there is no such trace.
     pub trace: Bytes,
     /// Whether spans were left out because of `bytes_max`.
-    pub is_cut: bool,
+    pub is_truncated: bool,
     /// Whether spans were left out because of the query's `pick`.
     pub is_picked: bool,
     pub stats: ScanStats,

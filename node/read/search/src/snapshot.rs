@@ -5,7 +5,7 @@
 //! already dropped spans whose block the view does not list, it reports the view as stale, and a newer one is taken.
 //!
 //! Invariant: a snapshot never changes. Each tail ends at the log entry that its shard had applied when the snapshot was
-//! taken ([`Tail`]), so split traces, claims, scans and joins all see the same spans.
+//! taken ([`Tail`]), so split traces, scans and joins all see the same spans.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -156,7 +156,7 @@ impl Snapshot {
     /// Whether this node evaluates the trace's spans in the catalog's blocks.
     pub(crate) fn shows_in_blocks(&self, trace: &TraceId) -> bool {
         let only = self.only_in_blocks.as_ref();
-        only.is_none_or(|only| only.binary_search(trace).is_ok()) || seeded_bugs::is(SeededBug::JoinsUnclaimed)
+        only.is_none_or(|only| only.binary_search(trace).is_ok()) || seeded_bugs::is(SeededBug::JoinsUnreported)
     }
 
     /// Whether the block may hold traces of the tails' hash ranges.

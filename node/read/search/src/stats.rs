@@ -1,6 +1,6 @@
 //! Query statistics: what a scan cost, and which data it could not read.
 
-use query::Inspected;
+use query::InspectedCounts;
 use query::budget::Budget;
 use query::reason::{Code, Reason};
 
@@ -10,7 +10,7 @@ use crate::error::{chain, is_unreadable};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ScanStats {
     /// Spans and traces scanned.
-    pub inspected: Inspected,
+    pub inspected: InspectedCounts,
     /// Bytes read from blocks.
     pub bytes: u64,
     /// Read requests for those bytes.

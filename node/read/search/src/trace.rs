@@ -42,7 +42,7 @@ pub struct WholeTrace {
     /// Human-readable descriptions of unreadable data; empty when the trace is complete.
     pub missing: Vec<String>,
     /// Whether spans were left out because the trace exceeds the size limit.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 impl WholeTrace {
@@ -83,7 +83,11 @@ impl WholeTrace {
 
         let mut out = Vec::new();
         let mut span = Vec::new();
-        (self.is_cut || fitting < runs.len(), (self.inspected_bytes, self.reads)).write(&mut out);
+        (
+            self.is_truncated || fitting < runs.len(),
+            (self.inspected_bytes, self.reads),
+        )
+            .write(&mut out);
         for run in &runs[..fitting] {
             for (position, row) in run.iter().enumerate() {
                 let starts_run = position == 0;
@@ -102,8 +106,8 @@ impl WholeTrace {
     /// Adds the output of [`WholeTrace::encode`].
     pub fn add_encoded(&mut self, mut bytes: &[u8]) -> Result<(), Malformed> {
         let from = &mut bytes;
-        let (is_cut, (inspected_bytes, reads)) = <(bool, (u64, u64))>::read(from)?;
-        self.is_cut |= is_cut;
+        let (is_truncated, (inspected_bytes, reads)) = <(bool, (u64, u64))>::read(from)?;
+        self.is_truncated |= is_truncated;
         self.inspected_bytes = self.inspected_bytes.saturating_add(inspected_bytes);
         self.reads = self.reads.saturating_add(reads);
         let mut owners = None;
@@ -205,7 +209,7 @@ pub async fn whole_trace(
         if let Err(reason) = copied {
             whole.missing.push(reason);
         }
-        if whole.is_cut {
+        if whole.is_truncated {
             break;
         }
     }
@@ -243,7 +247,7 @@ pub(crate) fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut Whole
     let mut owners = OwnerIds::default();
     for (&row, span) in rows.iter().zip(table.written_spans(&rows)) {
         if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
-            whole.is_cut = true;
+            whole.is_truncated = true;
             break;
         }
         let resource = table.resource()[row as usize];
@@ -275,7 +279,7 @@ fn copy_spans(
     let mut span = Vec::new();
     for row in rows {
         if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
-            whole.is_cut = true;
+            whole.is_truncated = true;
             break;
         }
         let resource = view.resource[row as usize];

@@ -122,14 +122,14 @@ fn charged(sum: &mut Sum, budget: &Budget, add: impl FnOnce(&mut Sum)) -> query:
 
 #[cfg(test)]
 mod tests {
-    use counts::Tally;
+    use counts::SpanTally;
 
     use super::*;
 
     #[test]
     fn eight_threads_do_not_hold_eight_large_sums() {
         let table_of = |spans| {
-            let tally = Tally::of_many(spans, 5, false, model::weight::ONE);
+            let tally = SpanTally::of_many(spans, 5, false, model::weight::ONE);
             Table::from_iter((0..180_000).map(|step| (Key::default(), step, tally.clone())))
         };
         let (plan, table, budget) = (Plan::everything(), table_of(1), Budget::default());

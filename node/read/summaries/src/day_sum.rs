@@ -8,7 +8,7 @@ use block::summary::{Details, Grain, Group, Service, Summary, Weight};
 use bytes::Bytes;
 use catalog::BlockRecord;
 use hashbrown::HashMap;
-use model::cells::{Cell, CellTable, interval_of};
+use model::cells::{CellTable, SummaryCell, interval_of};
 use model::otlp::{SpanParts, write_span};
 use model::proto::write_bytes;
 use model::table::write_attribute;
@@ -148,7 +148,7 @@ impl DaySum {
         let mut series_of: HashMap<Group, Option<u32>> = HashMap::new();
         let added = summaries.iter().flat_map(|(_, summary)| summary);
         let added: usize = added.map(|summary| summary.cells.iter().len()).sum();
-        let mut cells: Vec<Cell<'_>> = Vec::with_capacity(self.cells.iter().len() + added);
+        let mut cells: Vec<SummaryCell<'_>> = Vec::with_capacity(self.cells.iter().len() + added);
         cells.extend(self.cells.iter());
         for (blocks, summary) in summaries {
             let flaws = Flaws::of(summary.as_ref(), pipeline, series_of_rows)?;
@@ -175,7 +175,7 @@ impl DaySum {
                     .cells
                     .iter()
                     .filter(|cell| numbers[cell.group as usize].is_some());
-                let model = |cell: Cell<'_>| summary.groups[cell.group as usize].name.clone();
+                let model = |cell: SummaryCell<'_>| summary.groups[cell.group as usize].name.clone();
                 sum.unpriced
                     .extend(cells.filter_map(|cell| model(cell).zip(binning.bin(cell.interval))));
             }
@@ -186,7 +186,7 @@ impl DaySum {
             };
             cells.extend(table.iter().filter_map(|cell| {
                 let (group, interval) = (numbers[cell.group as usize]?, binning.bin(cell.interval * unit)?);
-                Some(Cell {
+                Some(SummaryCell {
                     group,
                     interval,
                     ..cell
@@ -364,7 +364,7 @@ pub fn series(
                 .checked_sub(first)
                 .filter(|sample| *sample < intervals.count())?;
             let group = numbers[cell.group as usize];
-            let cell = Cell {
+            let cell = SummaryCell {
                 group,
                 interval,
                 ..cell
@@ -385,7 +385,7 @@ pub fn series(
         .sum();
     budget.hold(bytes)?;
     let (weights, keys): (Vec<u64>, Vec<GroupKey>) = keys.into_iter().cloned().unzip();
-    let weight = |(cell, _): &(Cell<'_>, &Bytes)| weights[cell.group as usize];
+    let weight = |(cell, _): &(SummaryCell<'_>, &Bytes)| weights[cell.group as usize];
     let weighted: u128 = cells
         .iter()
         .map(|cell| u128::from(cell.0.spans) * u128::from(weight(cell)))
@@ -423,7 +423,7 @@ pub fn series(
     Ok(sum)
 }
 
-fn bucket_of_totals(cell: Cell<'_>, _: &Bytes) -> Bucket {
+fn bucket_of_totals(cell: SummaryCell<'_>, _: &Bytes) -> Bucket {
     let mut totals = Totals::default();
     totals.merge(cell.durations);
     Bucket::of_totals(cell.spans, totals.sum_nanos, totals.by_exponent())

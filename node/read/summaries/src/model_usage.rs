@@ -5,7 +5,7 @@ use block::summary::totals::Totals;
 use block::summary::{Details, Group, Summary, Weight};
 use bytes::Bytes;
 use model::TenantId;
-use model::cells::Cell;
+use model::cells::SummaryCell;
 use model::llm::CACHE_WRITE;
 use query::metrics::partial::Bucket;
 use query::metrics::summary::UsageMeasure;
@@ -45,7 +45,7 @@ pub(crate) fn as_summary(usage: ModelUsage, measure: &UsageMeasure, tenant: &Ten
                     )
                 }
             };
-            let cell = Cell {
+            let cell = SummaryCell {
                 group,
                 interval,
                 spans,
@@ -57,7 +57,7 @@ pub(crate) fn as_summary(usage: ModelUsage, measure: &UsageMeasure, tenant: &Ten
                 Some(sum) => {
                     let mut totals = Totals::default();
                     totals.sum_nanos = sum;
-                    summary.totals.push(Cell {
+                    summary.totals.push(SummaryCell {
                         durations: &totals.packed(),
                         ..cell
                     });
@@ -68,16 +68,16 @@ pub(crate) fn as_summary(usage: ModelUsage, measure: &UsageMeasure, tenant: &Ten
     summary
 }
 
-fn sum(cell: Cell<'_>) -> u128 {
+fn sum(cell: SummaryCell<'_>) -> u128 {
     let mut totals = Totals::default();
     totals.merge(cell.durations);
     totals.sum_nanos
 }
 
-pub(crate) fn tokens_bucket(cell: Cell<'_>, _: &Bytes) -> Bucket {
+pub(crate) fn tokens_bucket(cell: SummaryCell<'_>, _: &Bytes) -> Bucket {
     Bucket::with_sums(cell.spans, sum(cell).try_into().unwrap_or(u64::MAX), 0.0)
 }
 
-pub(crate) fn cost_bucket(cell: Cell<'_>, _: &Bytes) -> Bucket {
+pub(crate) fn cost_bucket(cell: SummaryCell<'_>, _: &Bytes) -> Bucket {
     Bucket::with_sums(cell.spans, 0, sum(cell) as f64 / COST_SCALE)
 }

@@ -95,7 +95,7 @@ struct Key {
 }
 
 #[derive(Debug)]
-struct Tally {
+struct MistakeTally {
     spans: u64,
     /// The least, so that the order of the chunks does not matter.
     example: Example,
@@ -106,13 +106,13 @@ struct Tally {
 #[derive(Debug, Default)]
 pub(crate) struct Tallies {
     pub(crate) spans: u64,
-    tallies: BTreeMap<Key, Tally>,
+    tallies: BTreeMap<Key, MistakeTally>,
 }
 
 impl_enum_codec! { Mistake { 0: UnknownService, 1: MissingParent, 2: IdInName, 3: GenericName, 4: Duplicate } }
 impl_codec! {
     Key { mistake, service, subject }
-    Tally { spans, example, names }
+    MistakeTally { spans, example, names }
     Tallies { spans, tallies }
 }
 
@@ -225,7 +225,7 @@ impl Tallies {
                     };
                     found.add(
                         key,
-                        Tally {
+                        MistakeTally {
                             spans: 1,
                             example: Example::new(trace, reader.span_id(span.row)?),
                             names: [own.name.clone()].into(),
@@ -267,7 +267,7 @@ impl Tallies {
         Ok(found)
     }
 
-    fn add(&mut self, key: Key, mut tally: Tally) {
+    fn add(&mut self, key: Key, mut tally: MistakeTally) {
         if let Some(known) = self.tallies.remove(&key) {
             tally.spans += known.spans;
             tally.example = tally.example.min(known.example);

@@ -8,8 +8,8 @@ use hashbrown::{HashMap, HashSet};
 use model::weight::{ONE, RowWeights};
 use model::{SpanId, TraceId};
 use query::budget::{Budget, Reservation};
-use query::classification::Classified;
-use query::source::{Chunk, ColumnRef, Expected};
+use query::classification::ClassifiedTraces;
+use query::source::{Chunk, ColumnRef, ExpectedReads};
 use query::trace_reader::{NONE, TraceReader, TreeNode};
 use query::value::Static;
 use query::{Result, impl_codec};
@@ -217,7 +217,7 @@ fn subtrees_of(
 struct Reducer<'a, 'c> {
     reader: &'a TraceReader<'c>,
     timings: Timings,
-    classified: Classified,
+    classified: ClassifiedTraces,
     /// By row.
     labels: HashMap<u32, Arc<Label>>,
     weights: RowWeights,
@@ -229,14 +229,14 @@ impl<'a, 'c> Reducer<'a, 'c> {
         chunk: &dyn Chunk,
         reader: &'a TraceReader<'c>,
         timings: Timings,
-        classified: Classified,
+        classified: ClassifiedTraces,
         subtrees: &[Subtree],
         label_memory: &Reservation,
     ) -> Result<Self> {
         let statement_columns = statement_columns();
-        chunk.expect(&Expected {
+        chunk.expect(&ExpectedReads {
             columns: [&statement_columns[..], &[ColumnRef::TraceState, ColumnRef::SpanId]].concat(),
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         let mut rows = Vec::from_iter(subtrees.iter().flat_map(|subtree| &subtree.spans).map(|span| span.row));
         rows.sort_unstable();

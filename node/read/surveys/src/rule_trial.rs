@@ -7,7 +7,7 @@ use std::sync::Arc;
 use classifier::{Overrides, Peer, Role, Rules, peer_label};
 use conventions::{OTHER, name_pattern};
 use model::Scope;
-use query::classification::Classified;
+use query::classification::ClassifiedTraces;
 use query::source::ColumnRef;
 use query::{Result, impl_codec};
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ pub struct Row {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Matched {
+pub struct RuleMatches {
     /// The spans on which the rule has an effect.
     pub spans: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,7 +63,7 @@ pub struct Matched {
 pub struct TriedRule {
     pub name: String,
     #[serde(flatten)]
-    pub matched: Matched,
+    pub matched: RuleMatches,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ pub struct Report {
 pub(crate) struct Tallies {
     pub(crate) spans: u64,
     /// By the position of a proposed rule.
-    matched: BTreeMap<usize, Matched>,
+    matched: BTreeMap<usize, RuleMatches>,
     rows: BTreeMap<Key, Counts>,
 }
 
@@ -93,7 +93,7 @@ impl_codec! {
     Count { count, failed }
     Counts { before, after }
     Key { service, role, name }
-    Matched { spans, example }
+    RuleMatches { spans, example }
     Tallies { spans, matched, rows }
 }
 
@@ -115,7 +115,7 @@ impl Counts {
     }
 }
 
-impl Matched {
+impl RuleMatches {
     /// The least example is kept, so that the order of the chunks does not matter.
     fn add(&mut self, other: Self) {
         self.spans += other.spans;
@@ -124,7 +124,7 @@ impl Matched {
 }
 
 /// The rows in which a span counts: as a request or a health check, and as an edge of the map.
-fn keys_of(classified: &Classified, row: u32, service: &str) -> impl Iterator<Item = Key> {
+fn keys_of(classified: &ClassifiedTraces, row: u32, service: &str) -> impl Iterator<Item = Key> {
     let classifier = classified.classifier();
     let verdict = classified.verdict(row);
     let key = |service: &str, role: Role, name: String| Key {
@@ -159,7 +159,7 @@ impl Tallies {
             spans: rows.len() as u64,
             ..Self::default()
         };
-        let mut count = |classified: &Classified, as_counts: fn(Count) -> Counts| {
+        let mut count = |classified: &ClassifiedTraces, as_counts: fn(Count) -> Counts| {
             for row in &rows {
                 let failed = classified.verdict(*row).failure.is_some().into();
                 for key in keys_of(classified, *row, &names[services.of_row[*row as usize] as usize]) {

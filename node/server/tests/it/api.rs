@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use backend::querier::{ScanStats, SearchAnswer};
 use model::{SpanId, TraceId};
-use query::Inspected;
+use query::InspectedCounts;
 use query::answer::{Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use query::value::{Static, Status};
 
@@ -63,7 +63,7 @@ fn found() -> SearchAnswer {
         ..trace.clone()
     };
     let stats = ScanStats {
-        inspected: Inspected { spans: 9, traces: 2 },
+        inspected: InspectedCounts { spans: 9, traces: 2 },
         bytes: 100,
         jobs: 4,
         jobs_done: 3,

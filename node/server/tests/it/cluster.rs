@@ -11,7 +11,7 @@ use catalog::GroupKey;
 use clap::Parser as _;
 use commands::admin::{Action, AdminArgs, Mode};
 use commands::cli::{Cli, Command};
-use commands::load::report::Tally;
+use commands::load::report::LoadTotals;
 use commands::load::template::Templates;
 use commands::load::{LoadEnd, Plan, Protocol, run};
 use context::NodeContext;
@@ -278,7 +278,7 @@ pub(crate) async fn write(to: &Member, templates: &Arc<Templates>, spans: u64) {
         encryption: None,
         retry_for: Duration::from_secs(60),
     };
-    let report = run(&plan, Arc::clone(templates), &Arc::new(Tally::default())).await;
+    let report = run(&plan, Arc::clone(templates), &Arc::new(LoadTotals::default())).await;
     assert_eq!((report.spans_rejected, report.spans_failed), (0, 0), "{report}");
     assert!(report.spans_acknowledged >= spans, "{report}");
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use model::Clock;
 use process::clock::SystemClock;
 use serde_json::{Value, json};
-use settings::policy::Written;
+use settings::policy::WrittenLimits;
 
 use crate::cluster::{self, LIVE, Member, Shape, until};
 use crate::live_limits::now_unix_nanos;
@@ -85,9 +85,9 @@ async fn an_erasure_that_loses_its_rule_shows_nothing_until_it_is_written_again_
 
     let write = |settings: &str| {
         let limits = settings::parse(settings).unwrap().limits;
-        node.context.set_limits(Written {
+        node.context.set_limits(WrittenLimits {
             limits,
-            ..Written::default()
+            ..WrittenLimits::default()
         });
     };
     write(&with_rule);

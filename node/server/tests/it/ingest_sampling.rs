@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use model::TraceId;
 use serde_json::{Value, json};
-use settings::policy::Written;
+use settings::policy::WrittenLimits;
 
 use crate::clocks::{WrongClock, YEAR, ring_offset_nanos};
 use crate::cluster::{LIVE, Member, start_with_clock, until};
@@ -157,7 +157,7 @@ async fn a_resent_span_keeps_its_decision_through_a_new_rate_and_a_restart() {
     assert_eq!(counted(&node, "s2", "1h").await, [stored, 2.0 * stored]);
 
     // Without the setting, the stored rates sample nothing.
-    node.context.set_limits(Written::default());
+    node.context.set_limits(WrittenLimits::default());
     post(
         &node,
         "/v1/traces",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use backend::api_error::{ApiError, Kind};
 use backend::ingest::IngestOutcome;
-use commands::load::report::Tally;
+use commands::load::report::LoadTotals;
 use commands::load::template::Templates;
 use commands::load::{LoadEnd, Plan, Protocol, Report, run};
 
@@ -32,7 +32,7 @@ fn plan(server: &TestServer, protocol: Protocol, spans: u64) -> Plan {
 
 async fn send(server: &TestServer, plan: &Plan) -> Report {
     let _ = server;
-    run(plan, Arc::new(Templates::new(1)), &Arc::new(Tally::default())).await
+    run(plan, Arc::new(Templates::new(1)), &Arc::new(LoadTotals::default())).await
 }
 
 #[tokio::test]
@@ -122,7 +122,7 @@ async fn a_refused_connection_is_reported_at_the_first_retry() {
         ..plan(&server, Protocol::Grpc, 300)
     };
     drop(closed_port);
-    let tally = Arc::new(Tally::default());
+    let tally = Arc::new(LoadTotals::default());
     let reason = tokio::select! {
         report = run(&plan, Arc::new(Templates::new(1)), &tally) => panic!("the run ended first: {report}"),
         reason = tally.first_retry() => reason,

@@ -3,7 +3,7 @@
 use backend::querier::{MetricsAnswer, ScanStats};
 use model::TraceId;
 use prost::Message as _;
-use query::Inspected;
+use query::InspectedCounts;
 use query::metrics::{Series, SeriesExemplar};
 use query::value::{Static, Status};
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ fn found() -> MetricsAnswer {
             },
         ],
         stats: ScanStats {
-            inspected: Inspected { spans: 9, traces: 0 },
+            inspected: InspectedCounts { spans: 9, traces: 0 },
             bytes: 100,
             jobs: 4,
             jobs_done: 3,
@@ -127,7 +127,7 @@ async fn an_instant_response_has_tempos_format() {
 async fn a_partial_response_gives_its_reasons() {
     let server = open("").await;
     *server.script.metrics.lock() = MetricsAnswer {
-        is_cut: true,
+        is_truncated: true,
         stats: unread("block 1: away"),
         ..found()
     };
@@ -272,7 +272,7 @@ async fn a_scraped_query_is_complete_or_fails() {
         ..found()
     };
     let cut = MetricsAnswer {
-        is_cut: true,
+        is_truncated: true,
         ..found()
     };
     for (result, status) in [(same_labels, 400), (partial, 503), (cut, 503)] {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use commands::load::report::Tally;
+use commands::load::report::LoadTotals;
 use commands::load::template::Templates;
 use commands::load::{LoadEnd, Plan, Protocol, run};
 use model::TenantId;
@@ -89,7 +89,7 @@ span_metrics:
         encryption: None,
         retry_for: Duration::from_secs(60),
     };
-    run(&plan, Arc::clone(&templates), &Arc::new(Tally::default())).await;
+    run(&plan, Arc::clone(&templates), &Arc::new(LoadTotals::default())).await;
     calls(node.http).await;
     // New series report 0 for one interval.
     tokio::time::sleep(Duration::from_millis(1100)).await;

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use commands::load::report::Tally;
+use commands::load::report::LoadTotals;
 use commands::load::template::Templates;
 use commands::load::{LoadEnd, Plan, Protocol, run};
 use context::NodeContext;
 use datastore::Node;
-use model::otlp::{self, Repeated, read_span};
+use model::otlp::{self, RawSpanField, read_span};
 use model::proto::Malformed;
 use ports::app::App;
 use process::clock::SystemClock;
@@ -144,7 +144,7 @@ impl Running {
 pub(crate) fn count_by_trace(body: &[u8]) -> HashMap<model::TraceId, usize> {
     let mut counts = HashMap::new();
     for span in otlp::spans(body) {
-        let view = read_span(span.unwrap(), |_: Repeated<'_>| Ok::<(), Malformed>(())).unwrap();
+        let view = read_span(span.unwrap(), |_: RawSpanField<'_>| Ok::<(), Malformed>(())).unwrap();
         *counts
             .entry(model::TraceId(view.trace_id.try_into().unwrap()))
             .or_default() += 1;
@@ -193,7 +193,7 @@ async fn acknowledged_spans_are_found_live_flushed_and_after_a_restart() {
         encryption: None,
         retry_for: Duration::from_secs(60),
     };
-    let report = run(&plan, Arc::clone(&templates), &Arc::new(Tally::default())).await;
+    let report = run(&plan, Arc::clone(&templates), &Arc::new(LoadTotals::default())).await;
     assert_eq!(
         (report.spans_acknowledged, report.spans_rejected, report.spans_failed),
         (templates.spans(), 0, 0),
@@ -379,7 +379,7 @@ impl Running {
             encryption: None,
             retry_for: Duration::from_secs(60),
         };
-        let report = run(&plan, templates, &Arc::new(Tally::default())).await;
+        let report = run(&plan, templates, &Arc::new(LoadTotals::default())).await;
         assert_eq!(report.spans_failed, 0, "{report}");
     }
 }

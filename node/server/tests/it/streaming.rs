@@ -218,7 +218,7 @@ async fn missing_data_and_the_cursor_are_in_the_trailers() {
     server.script.search.lock().stats.missing = missing.clone();
     server.script.metrics.lock().stats.missing = missing.clone();
     server.script.tag_names.lock().stats.missing = missing;
-    server.script.tag_values.lock().is_cut = true;
+    server.script.tag_values.lock().is_truncated = true;
     let partial = |reason: &str| [Some(reason.to_owned()), None];
     assert_eq!(
         trailers(&call(&server, "Search", &search(2)).await),

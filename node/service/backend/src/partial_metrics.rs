@@ -23,7 +23,7 @@ impl MetricsAnswer {
         mut stats: ScanStats,
         budget: &Budget,
     ) -> query::Result<Self> {
-        let is_cut = sums.keep_largest(plan, series_max);
+        let is_truncated = sums.keep_largest(plan, series_max);
         let AdvisedSeries {
             mut set,
             advice,
@@ -38,7 +38,7 @@ impl MetricsAnswer {
         Ok(Self {
             series: set.series,
             step_nanos: plan.intervals().step_nanos(),
-            is_cut: is_cut || set.is_cut,
+            is_truncated: is_truncated || set.is_truncated,
             advice,
             unfinished_to: None,
             stats,

@@ -113,7 +113,7 @@ pub struct MetricsAnswer {
     /// The time that one sample covers, which may be longer than requested.
     pub step_nanos: u64,
     /// Whether series were dropped because of `series_max`.
-    pub is_cut: bool,
+    pub is_truncated: bool,
     /// See [`query::advice`].
     pub advice: Option<String>,
     /// In a preview: samples of intervals that begin before this time may still grow. `None`: all samples are final.
@@ -148,14 +148,14 @@ pub struct CountsAnswer {
 
 /// The two sides of a comparison.
 #[derive(Debug, Clone)]
-pub enum Compared {
+pub enum ComparedSides {
     Rollout(rollouts::plan::Question),
     Selection(comparison::selection::Selection),
 }
 
 /// A comparison of two sets of requests.
 #[derive(Debug, Clone)]
-pub struct CompareQuery<C = Compared> {
+pub struct CompareQuery<C = ComparedSides> {
     pub tenants: Tenants,
     pub view: OptionalView,
     pub consistency: Consistency,
@@ -220,7 +220,7 @@ pub struct TagsAnswer {
     pub scopes: Vec<(Scope, Vec<String>)>,
     pub stats: ScanStats,
     /// Whether the lists were truncated by `names_max` or `time_max`.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// A query for the values of a field (tag values).
@@ -245,7 +245,7 @@ pub struct ValuesQuery {
 pub struct ValuesAnswer {
     pub values: ValueList,
     pub stats: ScanStats,
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// A query for the usage report.
@@ -380,7 +380,10 @@ pub trait Querier: Send + Sync + 'static {
         Box::pin(async { Ok(saved::Listing::default()) })
     }
     /// Returns once the change is in the bucket. Cancel: the change may still be made.
-    fn change_saved_work(&self, _request: saved::ChangeRequest) -> BoxFuture<'_, Result<saved::Changed, ApiError>> {
+    fn change_saved_work(
+        &self,
+        _request: saved::ChangeRequest,
+    ) -> BoxFuture<'_, Result<saved::ChangedRecord, ApiError>> {
         Box::pin(async { Err(ApiError::new(Kind::NotFound, "this server has no node")) })
     }
     /// The usage report. The default is that of an empty store.

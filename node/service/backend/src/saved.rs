@@ -94,7 +94,7 @@ pub struct ArchivedTrace {
 
 /// The records that a listing is to have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ListingFilter {
     Queries,
     Traces,
     /// The copies of one trace.
@@ -106,7 +106,7 @@ pub struct ListRequest {
     pub tenant: TenantId,
     pub view: Option<ViewLabel>,
     pub consistency: Consistency,
-    pub wanted: Wanted,
+    pub wanted: ListingFilter,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -161,7 +161,7 @@ pub struct ChangeRequest {
 
 /// The record that a change has made, updated or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Changed {
+pub struct ChangedRecord {
     pub id: String,
     pub revision: u64,
 }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use settings::LimitSettings;
-use settings::policy::{Policies, Scope, Written};
+use settings::policy::{Policies, Scope, WrittenLimits};
 
 use crate::NodeContext;
-use crate::redactors::Hashing;
+use crate::redactors::HashingRules;
 
 const NOTICE: &str = "policy";
 const HELD_NOTICE: &str = "unreadable policy";
@@ -20,9 +20,9 @@ const LOST_NOTICE: &str = "lost erasure";
 
 /// The cluster's records about its stored spans.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Stored {
+pub struct PolicyRecords {
     pub policies: Policies,
-    pub hashing: Vec<Hashing>,
+    pub hashing: Vec<HashingRules>,
     /// The scopes of which a policy or a retention cannot be read.
     pub unreadable: BTreeSet<Scope>,
 }
@@ -37,8 +37,8 @@ pub struct InEffect {
     pub held: Vec<Scope>,
 }
 
-impl Stored {
-    pub fn in_effect(&self, written: &Written) -> InEffect {
+impl PolicyRecords {
+    pub fn in_effect(&self, written: &WrittenLimits) -> InEffect {
         let (mut limits, overridden) = written.in_effect(&self.policies);
         let held = Vec::from_iter(self.unreadable.iter().filter(|scope| !written.states(scope)).cloned());
         for scope in &held {
@@ -57,33 +57,33 @@ impl Stored {
 #[derive(Debug)]
 pub struct LimitSources {
     /// Replaced only after it has taken effect.
-    written: ArcSwap<Written>,
+    written: ArcSwap<WrittenLimits>,
     /// The lock also orders the changes.
     others: Mutex<OtherSources>,
 }
 
 #[derive(Debug, Default)]
 struct OtherSources {
-    stored: Stored,
+    stored: PolicyRecords,
     is_file_unreadable: bool,
 }
 
 impl LimitSources {
     pub(crate) fn new(limits: LimitSettings) -> Self {
         Self {
-            written: ArcSwap::from_pointee(Written {
+            written: ArcSwap::from_pointee(WrittenLimits {
                 limits,
-                ..Written::default()
+                ..WrittenLimits::default()
             }),
             others: Mutex::default(),
         }
     }
 
-    pub fn written(&self) -> Arc<Written> {
+    pub fn written(&self) -> Arc<WrittenLimits> {
         self.written.load_full()
     }
 
-    /// See [`Written::has_lost_classification`].
+    /// See [`WrittenLimits::has_lost_classification`].
     pub fn has_lost_classification(&self, tenant: &str) -> bool {
         let others = self.others.lock();
         self.written().has_lost_classification(&others.stored.policies, tenant)
@@ -101,7 +101,7 @@ impl LimitSources {
 }
 
 /// The policies that succeed `stored`, as they may be stored. `erasing` has the tenants whose erasure is not done.
-pub fn to_store(written: &Written, stored: &Policies, erasing: &BTreeSet<String>) -> Policies {
+pub fn to_store(written: &WrittenLimits, stored: &Policies, erasing: &BTreeSet<String>) -> Policies {
     let mut policies = written.policies(stored, |scope| match scope {
         Some(tenant) => !erasing.contains(tenant),
         None => erasing.is_empty(),
@@ -114,7 +114,7 @@ pub fn to_store(written: &Written, stored: &Policies, erasing: &BTreeSet<String>
 
 impl NodeContext {
     /// Applies validated limits, and returns whether they differ from the former ones.
-    pub fn set_limits(&self, written: Written) -> bool {
+    pub fn set_limits(&self, written: WrittenLimits) -> bool {
         let mut others = self.limit_sources.others.lock();
         others.is_file_unreadable = false;
         self.apply(&written, &others);
@@ -133,13 +133,13 @@ impl NodeContext {
         self.apply(&self.limit_sources.written(), &others);
     }
 
-    pub fn set_stored_policies(&self, stored: Stored) {
+    pub fn set_stored_policies(&self, stored: PolicyRecords) {
         let mut others = self.limit_sources.others.lock();
         others.stored = stored;
         self.apply(&self.limit_sources.written(), &others);
     }
 
-    fn apply(&self, written: &Written, others: &OtherSources) {
+    fn apply(&self, written: &WrittenLimits, others: &OtherSources) {
         let InEffect {
             limits,
             overridden,

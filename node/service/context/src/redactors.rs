@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A tenant with rules gets a redactor that can apply all of them, or its spans are refused.
 //! - The default rules need neither the settings file nor the key, and are in no stored record.
-//! - Queries ask for the hashes of every rule under which stored spans arrived ([`Hashing`]).
+//! - Queries ask for the hashes of every rule under which stored spans arrived ([`HashingRules`]).
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -35,14 +35,14 @@ const HELD: &str = "the tenant's stored policy cannot be read: add its retention
 
 /// Rules that hash, with the key that they use.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Hashing {
+pub struct HashingRules {
     pub tenant: Scope,
     pub rules: Vec<RedactRule>,
     /// See [`Keys::fingerprints`].
     pub key: String,
 }
 
-impl Hashing {
+impl HashingRules {
     /// Stands for rules that cannot be read, like a rule that was stored without its pattern.
     pub fn of_unknown_rules(tenant: Scope, key: &str) -> Self {
         Self {
@@ -70,7 +70,7 @@ struct State {
     /// See [`crate::policies::InEffect::held`].
     held: HashSet<Scope>,
     /// The hashing that these redactors do.
-    hashing: Vec<Hashing>,
+    hashing: Vec<HashingRules>,
     /// For the hashes of other rules and keys.
     former: HashMap<Scope, Vec<Arc<Redactor>>>,
     lost_key: Option<String>,
@@ -86,7 +86,7 @@ struct Inputs {
     disabled: Vec<(Scope, Vec<NamedRule>)>,
     suspended: Vec<String>,
     held: Vec<Scope>,
-    stored: Vec<Hashing>,
+    stored: Vec<HashingRules>,
     /// The key file's last readable content, with which searches go on while spans are refused.
     key: Option<String>,
     key_problem: Option<String>,
@@ -120,7 +120,7 @@ impl Redactors {
     pub(crate) fn configure(
         &self,
         limits: &LimitSettings,
-        stored: &[Hashing],
+        stored: &[HashingRules],
         held: &[Scope],
         is_file_unreadable: bool,
     ) {
@@ -193,7 +193,7 @@ impl Redactors {
     }
 
     /// The hashing that this node applies to new spans.
-    pub fn hashing(&self) -> Vec<Hashing> {
+    pub fn hashing(&self) -> Vec<HashingRules> {
         self.state.load().hashing.clone()
     }
 
@@ -247,7 +247,7 @@ fn compile(inputs: &Inputs, limits: &LimitSettings) -> State {
         .as_ref()
         .and_then(|text| Keys::parse(text).ok())
         .unwrap_or_default();
-    let (fingerprints, mut hashing) = (keys.fingerprints(), Vec::<Hashing>::new());
+    let (fingerprints, mut hashing) = (keys.fingerprints(), Vec::<HashingRules>::new());
     let mut redactor = |tenant: Scope, rules: Vec<RedactRule>| {
         if rules.is_empty() {
             return Ok(None);
@@ -263,7 +263,7 @@ fn compile(inputs: &Inputs, limits: &LimitSettings) -> State {
             .filter(|_| !rules.is_empty() && !is_inherited)
             .cloned()
         {
-            hashing.push(Hashing { tenant, rules, key });
+            hashing.push(HashingRules { tenant, rules, key });
         }
         Ok(Some(Arc::new(redactor)))
     };

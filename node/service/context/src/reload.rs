@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use settings::policy::{Emptied, Written};
+use settings::policy::{EmptyLimitNames, WrittenLimits};
 use settings::{LimitSettings, NodeSettings, SettingsError};
 use tokio_util::sync::CancellationToken;
 
@@ -58,7 +58,7 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
         context.access.set_stale(Some(&problem));
         return Reload::Refused(problem);
     }
-    let settings = text.and_then(|text| Ok((parse(&text, context)?, Emptied::of(&text))));
+    let settings = text.and_then(|text| Ok((parse(&text, context)?, EmptyLimitNames::of(&text))));
     context
         .notices
         .set(NOTICE, settings.is_err().then(|| REFUSED.to_owned()));
@@ -73,11 +73,11 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     }
 }
 
-fn apply(mut settings: NodeSettings, emptied: Emptied, context: &NodeContext) -> Reload {
+fn apply(mut settings: NodeSettings, emptied: EmptyLimitNames, context: &NodeContext) -> Reload {
     (context.apply_flags)(&mut settings);
     // Before access: a new tenant's first span must meet its rules.
     let limits = settings.limits.clone();
-    let has_new_limits = context.set_limits(Written { limits, emptied });
+    let has_new_limits = context.set_limits(WrittenLimits { limits, emptied });
     warnings::report(&settings, &context.notices);
     warnings::report_pending(&context.settings, &settings, &context.notices);
     let was_open = context.access.is_open();
@@ -132,9 +132,9 @@ pub fn note_emptied(path: Option<&Path>, context: &NodeContext) {
         .filter(|path| path.is_file())
         .and_then(|path| settings::read_text(path).ok())
         .unwrap_or_default();
-    context.set_limits(Written {
+    context.set_limits(WrittenLimits {
         limits: context.settings.limits.clone(),
-        emptied: Emptied::of(&text),
+        emptied: EmptyLimitNames::of(&text),
     });
 }
 

@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use model::{Clock as _, TenantId, TraceId};
 use parking_lot::Mutex;
 use query::reason::{Code, Reason};
-use sampling::adaptive::{NAME_BYTES_MAX, Served};
+use sampling::adaptive::{NAME_BYTES_MAX, ServedProbabilities};
 use sampling::records::{Records, Senders};
 use sampling::request::RequestRates;
 use sampling::{percent_of, position};
@@ -136,7 +136,7 @@ impl Sampler {
 
     /// The strategy of a service for this sender, who polls for it. `None` if the tenant has none, or if the sender's grant
     /// fixes another service.
-    pub fn poll(&self, sender: &Sender, service: &str) -> Option<Served> {
+    pub fn poll(&self, sender: &Sender, service: &str) -> Option<ServedProbabilities> {
         let senders = senders_like(sender);
         let records = self.records.load();
         if senders.resource.get("service.name").is_some_and(|own| own != service) {
@@ -147,7 +147,7 @@ impl Sampler {
             .get(&senders)
             .and_then(|services| services.get(service));
         let limits = self.limits.load();
-        let served = Served::of(
+        let served = ServedProbabilities::of(
             limits.sampling_strategies(sender.tenant.as_str()),
             service,
             state.map(Arc::as_ref),

@@ -21,7 +21,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use settings::{LimitSettings, SpanMetricsSettings};
 use shard::live::head::HeadChunk;
 use shard::live::shard_state::Shard;
-use shard::live::span_counter::{SpanCounter, Uncounted};
+use shard::live::span_counter::{RowsToCount, SpanCounter};
 use span_metrics::{Memory, Now, Options, Series, ShardKey, TableCache, TenantCounters};
 
 use self::redaction::Redaction;
@@ -359,7 +359,7 @@ impl SpanCounter for ShardCounter {
         self.counters.is_on(tenant)
     }
 
-    fn count(&self, tenant: &TenantId, chunk: &HeadChunk, uncounted: &[Uncounted]) {
+    fn count(&self, tenant: &TenantId, chunk: &HeadChunk, uncounted: &[RowsToCount]) {
         let Some(state) = self.counters.of(tenant) else {
             return;
         };
@@ -374,7 +374,7 @@ impl SpanCounter for ShardCounter {
         let redaction = has_rules
             .then(|| Redaction::new(&chunk.table(), &hiding, with_hashes, classifying))
             .flatten();
-        let slices = uncounted.iter().flat_map(|Uncounted { rows, arrived }| {
+        let slices = uncounted.iter().flat_map(|RowsToCount { rows, arrived }| {
             let starts = rows.clone().step_by(SLICE_ROWS as usize);
             starts.map(|start| (start..rows.end.min(start.saturating_add(SLICE_ROWS)), *arrived))
         });

@@ -8,7 +8,7 @@ use root_causes::{Ending, Incident, Removal, Watch};
 use serde::{Deserialize, Serialize};
 use settings::incidents::Topic;
 
-use crate::policy::{Applied, Policy, may_quote};
+use crate::policy::{AppliedEraseRules, Policy, may_quote};
 use crate::record::{Record, State};
 use crate::routing::Entry;
 use crate::timeline::{Event, EventKind};
@@ -35,7 +35,7 @@ pub(crate) struct Journal {
     /// The notifications of services that have stopped sending spans. They are no incidents, so no listing or archive has them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) missing_spans: Vec<Entry>,
-    erase_hashes: Applied,
+    erase_hashes: AppliedEraseRules,
     /// The times of erased spans that an open incident's message may quote. A restarted node finds no match in rewritten blocks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     erased_times: Vec<Range<u64>>,
@@ -231,7 +231,7 @@ impl Record {
 pub(crate) struct Archive {
     /// The latest first.
     pub(crate) records: Vec<Record>,
-    pub(crate) erase_hashes: Applied,
+    pub(crate) erase_hashes: AppliedEraseRules,
 }
 
 impl Archive {

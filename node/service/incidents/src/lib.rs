@@ -51,7 +51,7 @@ pub use failure::Failure;
 pub use files::Files;
 pub use journal::OpenIncident;
 pub use listing::{Listing, Selection};
-pub use monitor::{Detected, Host, Monitor};
+pub use monitor::{DetectionResult, Host, Monitor};
 pub use notifier::Notifier;
 pub use policy::Policy;
 pub use record::{Record, State};

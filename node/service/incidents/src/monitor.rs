@@ -53,7 +53,7 @@ pub trait Host: Sync {
         tenant: &'a TenantId,
         watch: Watch,
         patience: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Detected>>;
+    ) -> BoxFuture<'a, anyhow::Result<DetectionResult>>;
     /// The services that have sent spans of late, and the peers that they have called.
     fn services<'a>(
         &'a self,
@@ -68,7 +68,7 @@ pub trait Host: Sync {
 
 /// The result of [`Host::detect`].
 #[derive(Debug, Default)]
-pub struct Detected {
+pub struct DetectionResult {
     pub run: Run,
     /// The first reason why some spans could not be read.
     pub missing: Option<String>,
@@ -336,7 +336,7 @@ impl Monitor {
         let outcome = async {
             let mut journal = Journal::clone(&tenant.journal());
             journal.enforce(&host.policy(&tenant.id), attempt.time);
-            let Detected { run, missing } = host.detect(&tenant.id, journal.watch.clone(), patience).await?;
+            let DetectionResult { run, missing } = host.detect(&tenant.id, journal.watch.clone(), patience).await?;
             anyhow::ensure!(!run.is_blind, missing.unwrap_or_default());
             journal.record(&tenant.id, run.watch, attempt.time);
             let records = journal.entries.iter_mut().map(|entry| &mut entry.record);

@@ -29,7 +29,7 @@ pub struct Policy {
 }
 
 /// The hashes of the rules of `erase` that have been applied to all records of a file.
-pub(crate) type Applied = BTreeSet<u64>;
+pub(crate) type AppliedEraseRules = BTreeSet<u64>;
 
 fn quoted(time: &Range<u64>) -> Range<u64> {
     time.start.saturating_sub(QUOTED_BEFORE)..time.end.saturating_add(QUOTED_AFTER)
@@ -54,19 +54,19 @@ impl Policy {
         }
     }
 
-    fn hashes(&self) -> Applied {
+    fn hashes(&self) -> AppliedEraseRules {
         self.erase
             .iter()
             .map(|rule| XxHash3_64::oneshot(rule.as_bytes()))
             .collect()
     }
 
-    pub(crate) fn has_new_rule(&self, applied: &Applied) -> bool {
+    pub(crate) fn has_new_rule(&self, applied: &AppliedEraseRules) -> bool {
         !self.hashes().is_subset(applied)
     }
 
     /// The successor of `applied`, once this policy has been enforced.
-    pub(crate) fn applied_after(&self, applied: &Applied) -> Applied {
+    pub(crate) fn applied_after(&self, applied: &AppliedEraseRules) -> AppliedEraseRules {
         match self.is_searched {
             true => self.hashes(),
             false => &self.hashes() & applied,
@@ -75,7 +75,7 @@ impl Policy {
 
     /// The text that an incident of this time loses. Traces that a known rule matches were hidden from detection, except for the
     /// newest ones.
-    pub(crate) fn removal(&self, time: &Range<u64>, applied: &Applied) -> Option<Removal> {
+    pub(crate) fn removal(&self, time: &Range<u64>, applied: &AppliedEraseRules) -> Option<Removal> {
         let quoted = quoted(time);
         let has_match = self.matched.iter().any(|matched| may_quote(time, matched));
         let may_have_match = has_match || quoted.start < self.thinned_before;

@@ -13,7 +13,7 @@ use crate::announcements::Announcements;
 use crate::announcer::Errors;
 use crate::coverage::Coverage;
 use crate::journal::Journal;
-use crate::policy::Applied;
+use crate::policy::AppliedEraseRules;
 
 /// The pause between two calls of [`crate::Monitor::round`].
 pub const ROUND: Duration = Duration::from_secs(10);
@@ -53,7 +53,7 @@ pub(crate) struct Tenant {
 pub(crate) struct ArchiveState {
     /// The start of its oldest record; `None` if it has none.
     pub(crate) oldest: Option<u64>,
-    pub(crate) erase_hashes: Applied,
+    pub(crate) erase_hashes: AppliedEraseRules,
 }
 
 /// Durations are of the monotonic clock.

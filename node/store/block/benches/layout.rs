@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use block::{Block, BlockStats, BlockWriter, Columns, Field, MemoryReader, RowGroup, Schema, SectionLocation};
 use bytes::Bytes;
 use model::column::{Dict, OwnedValues};
-use model::otlp::{self, Fault, Owner, Repeated, Visit};
+use model::otlp::{self, Fault, Owner, RawSpanField, Visit};
 use model::proto::Malformed;
 use model::{SpanTable, TenantId, TraceId, Value, ValueRef};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
@@ -304,7 +304,7 @@ struct Walk(usize);
 impl<'a> Visit<'a> for Walk {
     fn span(&mut self, span: &'a [u8]) -> Result<(), Fault<'a>> {
         let view = otlp::read_span(span, |repeated| {
-            if let Repeated::Attribute(entry) = repeated {
+            if let RawSpanField::Attribute(entry) = repeated {
                 let pair = otlp::read_key_value(entry.bytes()?)?;
                 let is_text = matches!(ValueRef::from_any_value(pair.value)?, ValueRef::String(_));
                 self.0 += usize::from(is_text);

@@ -6,7 +6,7 @@
 //! Invariant: the section's index records nothing of a row that the layout leaves out. Erasure finds a block by its rows.
 
 mod attribute;
-mod tail;
+mod overflow;
 
 use std::io;
 
@@ -39,8 +39,8 @@ pub(crate) struct GroupStats {
     pub max_start: u64,
     pub max_end: u64,
     pub longest_trace: u64,
-    pub tail_keys: Vec<u32>,
-    pub tail_is_open: bool,
+    pub overflow_keys: Vec<u32>,
+    pub overflow_is_open: bool,
     pub contents: GroupContents,
 }
 
@@ -92,8 +92,8 @@ pub(crate) fn encode_batch<'a>(
     for (at, def) in schema.attributes().iter().enumerate() {
         attributes.push(batch.attribute(at, def)?);
     }
-    let tail = batch.tail(schema)?;
-    batch.columns.push(tail);
+    let overflow = batch.overflow(schema)?;
+    batch.columns.push(overflow);
     batch.columns.append(&mut attributes);
     debug_assert_eq!(batch.columns.len(), schema.len());
     Ok(EncodedBatch {

@@ -7,7 +7,7 @@
 //!
 //! A section's filters are stored consecutively, as little-endian 32-byte blocks, after a directory that lists them
 //! (see [`crate::format`]). Hashes are xxh3-64 with a seed per column, so that the same value in two columns gives two
-//! keys and one shared filter can serve every tail attribute.
+//! keys and one shared filter can serve every overflow attribute.
 //!
 //! A filter has false positives, but no false negatives.
 

@@ -1,4 +1,4 @@
-//! The clustered encoding of the tail, in which a scan decompresses only the rows that may have its key.
+//! The clustered encoding of the overflow, in which a scan decompresses only the rows that may have its key.
 //!
 //! ```text
 //! dictionary page ── zstd frame 0 … n   the rows' fields, PLAIN; within a stripe, rows with the same keys lie together
@@ -20,14 +20,14 @@ use hashbrown::hash_map::Entry;
 use model::ByteReader;
 
 pub(crate) use self::writer::{Clustered, cluster};
-use crate::decode::{Chunk, CorruptPage, Dictionary, Plain, decompress_into};
+use crate::decode::{Chunk, CorruptPage, Dictionary, PlainValues, decompress_into};
 use crate::format::PAGE_ROWS;
 use crate::local::ReadBuffer;
 use crate::rle;
-use crate::rows::{Sparse, Text};
+use crate::rows::{SparseColumn, Text};
 
-/// A larger tail stays PLAIN, because other readers decompress a dictionary whole.
-const TAIL_BYTES_MAX: usize = 32 << 20;
+/// A larger overflow stays PLAIN, because other readers decompress a dictionary whole.
+const OVERFLOW_BYTES_MAX: usize = 32 << 20;
 /// The length before each PLAIN value.
 pub(crate) const PREFIX_BYTES: usize = 4;
 const BAD: CorruptPage = CorruptPage {
@@ -71,7 +71,7 @@ pub fn read_frames(page: &[u8]) -> Option<Vec<Frame<'_>>> {
     let (page, length) = page.split_last_chunk()?;
     let (packed, directory) = page.split_at(page.len().checked_sub(u32::from_le_bytes(*length) as usize)?);
     let (mut packed, mut c) = (ByteReader::new(packed), ByteReader::new(directory));
-    let (mut frames, mut next_id, mut bytes_left) = (Vec::new(), 0, TAIL_BYTES_MAX);
+    let (mut frames, mut next_id, mut bytes_left) = (Vec::new(), 0, OVERFLOW_BYTES_MAX);
     while !c.is_empty() {
         let (entries, stored, plain_bytes) = (c.varint32()?, c.varint32()? as usize, c.varint32()? as usize);
         bytes_left = bytes_left.checked_sub(plain_bytes)?;
@@ -90,7 +90,7 @@ pub fn read_frames(page: &[u8]) -> Option<Vec<Frame<'_>>> {
 }
 
 impl Chunk<'_> {
-    /// The frames of a clustered tail.
+    /// The frames of a clustered overflow.
     pub(crate) fn frames<'s>(&'s self, buffer: &'s mut ReadBuffer) -> Result<Vec<Frame<'s>>, CorruptPage> {
         let page = self.meta.dictionary.as_ref().ok_or(BAD)?;
         let is_whole = |frames: &Vec<Frame<'_>>| frames.last().is_some_and(|last| last.ids.end == page.values);
@@ -100,7 +100,7 @@ impl Chunk<'_> {
             .ok_or(BAD)
     }
 
-    /// The frames that hold the tails of the ascending `rows`. The spans of one service share their keys, and so lie in few.
+    /// The frames that hold the overflows of the ascending `rows`. The spans of one service share their keys, and so lie in few.
     pub(crate) fn frames_at<'s>(
         &'s self,
         rows: &[u32],
@@ -110,7 +110,7 @@ impl Chunk<'_> {
             .meta
             .dictionary
             .map(|page| Dictionary::Skipped(page.values as usize));
-        let Plain::Ids { mut ids, .. } = self.decode_with(skipped, rows)?.values else {
+        let PlainValues::Ids { mut ids, .. } = self.decode_with(skipped, rows)?.values else {
             return Err(BAD);
         };
         if ids.is_empty() {
@@ -123,14 +123,14 @@ impl Chunk<'_> {
         Ok(frames)
     }
 
-    /// The fields that `rows` have in a clustered tail, numbered from the range's start. With a `key`, most rows that lack it are
+    /// The fields that `rows` have in a clustered overflow, numbered from the range's start. With a `key`, most rows that lack it are
     /// left out. `open` keeps the frames that the rows after these probably need.
     pub fn clustered_rows(
         &self,
         rows: &Range<u32>,
         key: Option<&[u8]>,
         open: &mut OpenFrames,
-    ) -> Result<Sparse, CorruptPage> {
+    ) -> Result<SparseColumn, CorruptPage> {
         let mut buffer = ReadBuffer::default();
         let (frames, hash) = (self.frames(&mut buffer)?, key.map(|key| key_hash(key).to_be_bytes()));
         let mut frame_of_id: Vec<Option<u16>> = Vec::new();
@@ -138,7 +138,7 @@ impl Chunk<'_> {
             let is_wanted = hash.is_none_or(|hash| frame.key_hashes.binary_search(&hash).is_ok());
             frame_of_id.resize(frame.ids.end as usize, is_wanted.then_some(number));
         }
-        let (mut found, mut present, mut ids) = (Sparse::default(), Vec::new(), Vec::new());
+        let (mut found, mut present, mut ids) = (SparseColumn::default(), Vec::new(), Vec::new());
         let pages = (rows.start / PAGE_ROWS) as usize..rows.end.div_ceil(PAGE_ROWS) as usize;
         self.each_page(pages, |page| {
             if page.count == 0 {
@@ -177,7 +177,7 @@ impl Chunk<'_> {
                 let entry = entries.view().get((id - frames[number].ids.start) as usize);
                 found.rows.push(row - rows.start);
                 found.text.push(entry.get(PREFIX_BYTES..)?);
-                if found.text.bytes.len() > TAIL_BYTES_MAX {
+                if found.text.bytes.len() > OVERFLOW_BYTES_MAX {
                     return None;
                 }
             }

@@ -30,15 +30,15 @@ impl CorruptPage {
 
 /// Values of some rows of a chunk.
 #[derive(Debug, Clone)]
-pub struct Decoded {
+pub struct DecodedRows {
     /// The rows that have a value, relative to the first decoded row; `None` if every row has one.
     pub rows: Option<Vec<u32>>,
-    pub values: Plain,
+    pub values: PlainValues,
 }
 
 /// Decoded values in their physical type.
 #[derive(Debug, Clone)]
-pub enum Plain {
+pub enum PlainValues {
     Ids { ids: Vec<u32>, dictionary: Dictionary },
     Text(Text),
     Numbers(Vec<u64>),
@@ -188,14 +188,14 @@ impl Chunk<'_> {
 
     /// Decodes the pages `from..to`. Rows are numbered from the start of page `from`, and are listed only if some are
     /// null.
-    pub fn decode(&self, from: usize, to: usize) -> Result<Decoded, CorruptPage> {
+    pub fn decode(&self, from: usize, to: usize) -> Result<DecodedRows, CorruptPage> {
         let first_row = from as u32 * PAGE_ROWS;
         let mut rows: Option<Vec<u32>> = None;
         let dictionary = self.dictionary()?;
         let known = self.meta.pages.as_slice();
         let values = known.get(from..to).unwrap_or_default();
         let values: usize = values.iter().map(|p| p.values as usize).sum();
-        let mut sink = Plain::new(self.form, dictionary, values);
+        let mut sink = PlainValues::new(self.form, dictionary, values);
         self.each_page(from..to, |page| {
             let base = page.first_row - first_row;
             if page.count < page.rows as usize {
@@ -213,7 +213,7 @@ impl Chunk<'_> {
             }
             sink.push(self, &page)
         })?;
-        Ok(Decoded {
+        Ok(DecodedRows {
             rows,
             values: sink.checked()?,
         })
@@ -221,19 +221,23 @@ impl Chunk<'_> {
 
     /// Decodes the non-null values of the ascending rows `wanted`. The result lists its rows, numbered from the start
     /// of the chunk.
-    pub(crate) fn decode_at(&self, wanted: &[u32]) -> Result<Decoded, CorruptPage> {
+    pub(crate) fn decode_at(&self, wanted: &[u32]) -> Result<DecodedRows, CorruptPage> {
         self.decode_with(self.dictionary()?, wanted)
     }
 
     /// [`Chunk::decode_at`] with the chunk's dictionary, or one that was [skipped](Dictionary::Skipped).
-    pub(crate) fn decode_with(&self, dictionary: Option<Dictionary>, wanted: &[u32]) -> Result<Decoded, CorruptPage> {
-        let mut sink = Plain::new(self.form, dictionary, wanted.len());
+    pub(crate) fn decode_with(
+        &self,
+        dictionary: Option<Dictionary>,
+        wanted: &[u32],
+    ) -> Result<DecodedRows, CorruptPage> {
+        let mut sink = PlainValues::new(self.form, dictionary, wanted.len());
         let mut found = Vec::with_capacity(wanted.len());
         self.each_page_at(wanted, |page, selected| {
             found.extend_from_slice(&selected.rows);
             sink.push_selected(self, &page, &selected.indexes)
         })?;
-        Ok(Decoded {
+        Ok(DecodedRows {
             rows: Some(found),
             values: sink.checked()?,
         })
@@ -414,7 +418,7 @@ fn read_numbers(bytes: &[u8], form: Form, n: usize) -> Option<Vec<u64>> {
     })
 }
 
-impl Plain {
+impl PlainValues {
     /// An empty vector with capacity for `values` values.
     fn new(form: Form, dictionary: Option<Dictionary>, values: usize) -> Self {
         if let Some(dictionary) = dictionary {
@@ -519,7 +523,7 @@ impl Plain {
     }
 }
 
-impl Decoded {
+impl DecodedRows {
     /// Keeps the rows `from..to` and renumbers them from zero.
     pub(crate) fn trim(mut self, from: u32, to: u32) -> Self {
         let (start, end) = match &mut self.rows {
@@ -532,12 +536,12 @@ impl Decoded {
             }
         };
         match &mut self.values {
-            Plain::Ids { ids, .. } => cut(ids, start, end),
-            Plain::Numbers(values) => cut(values, start, end),
-            Plain::Fixed8(values) => cut(values, start, end),
-            Plain::Fixed16(values) => cut(values, start, end),
-            Plain::Bits(values) => cut(values, start, end),
-            Plain::Text(text) => {
+            PlainValues::Ids { ids, .. } => cut(ids, start, end),
+            PlainValues::Numbers(values) => cut(values, start, end),
+            PlainValues::Fixed8(values) => cut(values, start, end),
+            PlainValues::Fixed16(values) => cut(values, start, end),
+            PlainValues::Bits(values) => cut(values, start, end),
+            PlainValues::Text(text) => {
                 let view = text.view();
                 let mut kept = Text::default();
                 (start..end).for_each(|i| kept.push(view.get(i)));
@@ -551,23 +555,23 @@ impl Decoded {
     pub(crate) fn into_column(self, form: Form) -> Column {
         let signed = |values: Vec<u64>| values.into_iter().map(u64::cast_signed).collect();
         let values = match self.values {
-            Plain::Ids {
+            PlainValues::Ids {
                 ids,
                 dictionary: Dictionary::Fixed16(values),
             } => OwnedValues::Fixed16(ids.into_iter().map(|id| values[id as usize]).collect()),
-            Plain::Ids { ids, dictionary } => OwnedValues::Dict {
+            PlainValues::Ids { ids, dictionary } => OwnedValues::Dict {
                 ids,
                 dict: dictionary.into_dict().unwrap_or(Dict::Values(Vec::new())).into(),
             },
-            Plain::Text(Text { offsets, bytes }) if form == Form::Text => OwnedValues::Bytes { offsets, bytes },
-            Plain::Text(Text { offsets, bytes }) => OwnedValues::Raw { offsets, bytes },
-            Plain::Numbers(values) if form == Form::Double => {
+            PlainValues::Text(Text { offsets, bytes }) if form == Form::Text => OwnedValues::Bytes { offsets, bytes },
+            PlainValues::Text(Text { offsets, bytes }) => OwnedValues::Raw { offsets, bytes },
+            PlainValues::Numbers(values) if form == Form::Double => {
                 OwnedValues::Double(values.into_iter().map(f64::from_bits).collect())
             }
-            Plain::Numbers(values) => OwnedValues::Int(signed(values)),
-            Plain::Fixed8(values) => OwnedValues::Fixed8(values),
-            Plain::Fixed16(values) => OwnedValues::Fixed16(values),
-            Plain::Bits(values) => OwnedValues::Bool(values),
+            PlainValues::Numbers(values) => OwnedValues::Int(signed(values)),
+            PlainValues::Fixed8(values) => OwnedValues::Fixed8(values),
+            PlainValues::Fixed16(values) => OwnedValues::Fixed16(values),
+            PlainValues::Bits(values) => OwnedValues::Bool(values),
         };
         Column {
             rows: self.rows,
@@ -576,12 +580,12 @@ impl Decoded {
     }
 }
 
-impl Plain {
+impl PlainValues {
     /// The numbers, with any dictionary expanded. `None` if the values are not numbers.
     pub(crate) fn into_numbers(self) -> Option<Vec<u64>> {
         match self {
-            Plain::Numbers(values) => Some(values),
-            Plain::Ids {
+            PlainValues::Numbers(values) => Some(values),
+            PlainValues::Ids {
                 ids,
                 dictionary: Dictionary::Numbers(numbers),
             } => Some(ids.iter().map(|id| numbers[*id as usize]).collect()),
@@ -593,8 +597,8 @@ impl Plain {
     pub(crate) fn into_numbers32(self) -> Option<Vec<u32>> {
         let narrow = |wide: Vec<u64>| -> Option<Vec<u32>> { wide.into_iter().map(|n| n.try_into().ok()).collect() };
         match self {
-            Plain::Numbers(values) => narrow(values),
-            Plain::Ids {
+            PlainValues::Numbers(values) => narrow(values),
+            PlainValues::Ids {
                 mut ids,
                 dictionary: Dictionary::Numbers(numbers),
             } => {

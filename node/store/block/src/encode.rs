@@ -172,14 +172,14 @@ impl Chunker {
         self.finish(extent, Encoded::Bytes, Compress::Everything)
     }
 
-    /// Encodes a tail without LLM messages: [clustered](crate::clustered) if that pays, else PLAIN.
-    pub fn tail(&mut self, rows: u32, tail: SparseView<'_>) -> io::Result<EncodedChunk> {
+    /// Encodes an overflow without LLM messages: [clustered](crate::clustered) if that pays, else PLAIN.
+    pub fn overflow(&mut self, rows: u32, overflow: SparseView<'_>) -> io::Result<EncodedChunk> {
         let (extent, ends, bytes) = (
-            Extent::optional(rows, tail.rows),
-            &tail.text.offsets[1..],
-            tail.text.bytes,
+            Extent::optional(rows, overflow.rows),
+            &overflow.text.offsets[1..],
+            overflow.text.bytes,
         );
-        match cluster(tail, &mut self.encoder.zstd)? {
+        match cluster(overflow, &mut self.encoder.zstd)? {
             Some(clustered) => self.given(extent, Data::Clustered(&clustered), Compress::Dictionary),
             None => self.given(extent, Data::Bytes { ends, bytes }, Compress::Everything),
         }

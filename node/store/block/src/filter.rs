@@ -18,7 +18,7 @@ use crate::locator::{self, ANY_RUN};
 use crate::range::{RangeReader, read_checked};
 use crate::schema::AttributeKey;
 use crate::section::{
-    LOCATOR_SEED, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters, trace_check,
+    LOCATOR_SEED, OVERFLOW_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters, trace_check,
 };
 
 /// A trace id hashed once, for probing the filters of many blocks.
@@ -134,9 +134,9 @@ fn deciding_seeds(index: &BlockIndex, attribute: &AttributeKey, value: &[u8]) ->
         return (!is_listed).then(Vec::new);
     }
     let mut fences = index.fences().iter();
-    let is_in_tail = fences.any(|f| f.tail_is_open || f.tail_keys.binary_search(&number).is_ok());
+    let is_in_overflow = fences.any(|f| f.overflow_is_open || f.overflow_keys.binary_search(&number).is_ok());
     let own = index.attribute_column(attribute).map(|_| attribute.seed());
-    Some(own.into_iter().chain(is_in_tail.then_some(TAIL_SEED)).collect())
+    Some(own.into_iter().chain(is_in_overflow.then_some(OVERFLOW_SEED)).collect())
 }
 
 /// All Bloom filters of a section. Meant to be cached; 4 bytes per trace and about 0.5 per span.
@@ -185,7 +185,7 @@ impl Filters {
     }
 
     /// False only if no span of the section has `attribute` with the string `value`. Uses the filter of the attribute's
-    /// column, the list of its values, or the filter of the tail, whichever applies.
+    /// column, the list of its values, or the filter of the overflow, whichever applies.
     pub fn may_contain(&self, index: &BlockIndex, attribute: &AttributeKey, value: &[u8]) -> bool {
         let hash = bloom::hash(attribute.seed(), value);
         let may_hold = |seed| self.filter(seed).is_none_or(|f| bloom::may_contain(f, hash));

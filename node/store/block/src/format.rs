@@ -13,7 +13,7 @@
 //! index section ── "VBIX" version:u16 flags:u16
 //!                │ 4 x part { offset:u32 stored:u32 plain:u32 crc:u32 }   offset from the section's start
 //!                │ crc:u32 of the 72 bytes before it
-//!                │ part 0 core       tenant, totals, columns, row-group fences, tail keys
+//!                │ part 0 core       tenant, totals, columns, row-group fences, overflow keys
 //!                │ part 1 resources  resource and scope blobs, whole, as the table interned them
 //!                │ part 2 attributes attribute keys with counts and, when few, their distinct values
 //!                │ part 3 chunks     per row group and column: where the pages lie and how to decode them
@@ -80,14 +80,14 @@ pub const TRACE_ROWS_MAX: u32 = 262_144;
 /// work per trace.
 pub const PAGE_ROWS: u32 = 8_192;
 
-/// A column without a larger page is decoded at once, which is faster. The tail of ordinary spans has a tenth of it.
+/// A column without a larger page is decoded at once, which is faster. The overflow of ordinary spans has a tenth of it.
 pub(crate) const WHOLE_PAGE_BYTES_MAX: u32 = 4 << 20;
 
 /// Maximum attribute columns of a block, chosen to minimize bytes per span (55.9 at 32; 52.9 at 64; 54.0 at 127).
 pub const ATTRIBUTE_COLUMNS_MAX: usize = 64;
 
 /// An attribute gets its own column only if at least one in this many spans has it: 0.5 %. Below that, the column's
-/// metadata and definition levels cost more than storing the values in the tail.
+/// metadata and definition levels cost more than storing the values in the overflow.
 pub const PRESENCE_FLOOR_DIVISOR: u64 = 200;
 
 /// If more than one in this many spans has an attribute, its dictionary ids are stored uncompressed, for fast scans.

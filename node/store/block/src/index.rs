@@ -56,10 +56,10 @@ pub struct Fence {
     pub max_start: u64,
     /// Latest end of a span. A span that ends before its start counts with its start.
     pub max_end: u64,
-    /// The catalogue entries of the attributes in this row group's tail column, ascending.
-    pub tail_keys: Vec<u32>,
-    /// Whether the tail also holds attributes that do not fit in the catalogue.
-    pub tail_is_open: bool,
+    /// The catalogue entries of the attributes in this row group's overflow column, ascending.
+    pub overflow_keys: Vec<u32>,
+    /// Whether the overflow also holds attributes that do not fit in the catalogue.
+    pub overflow_is_open: bool,
 }
 
 /// A block's statistics for one span attribute: an entry of the section's catalogue.
@@ -483,7 +483,7 @@ impl BlockIndex {
         self.nested[Nested::Links as usize].as_deref()
     }
 
-    /// The catalogue entry of an attribute and its number, as used by [`Fence::tail_keys`].
+    /// The catalogue entry of an attribute and its number, as used by [`Fence::overflow_keys`].
     pub fn catalogue_entry(&self, attribute: &AttributeKey) -> Option<(u32, AttributeSummary)> {
         let number = self.catalogue_number(attribute)?;
         Some((number, self.attribute_stats.summary(number)?))
@@ -494,7 +494,7 @@ impl BlockIndex {
         self.attribute_stats.number(attribute)
     }
 
-    /// The file column of an attribute; `None` if it is in the tail or absent.
+    /// The file column of an attribute; `None` if it is in the overflow or absent.
     pub fn attribute_column(&self, attribute: &AttributeKey) -> Option<usize> {
         self.columns.get(attribute).copied()
     }
@@ -504,27 +504,27 @@ impl BlockIndex {
         self.columns.keys()
     }
 
-    /// Whether an attribute can occur in the tail of a row group.
-    pub fn tail_may_hold(&self, group: usize, attribute: &AttributeKey) -> bool {
+    /// Whether an attribute can occur in the overflow of a row group.
+    pub fn overflow_may_hold(&self, group: usize, attribute: &AttributeKey) -> bool {
         let Some(fence) = self.fences.get(group) else {
             return false;
         };
         match self.catalogue_number(attribute) {
-            Some(number) => fence.tail_keys.binary_search(&number).is_ok(),
-            None => fence.tail_is_open && !self.lacks_key(&attribute.key),
+            Some(number) => fence.overflow_keys.binary_search(&number).is_ok(),
+            None => fence.overflow_is_open && !self.lacks_key(&attribute.key),
         }
     }
 
-    /// [`BlockIndex::tail_may_hold`] for any of the `types` that an attribute can have, with one search for the key.
-    pub(crate) fn tail_may_hold_key(&self, group: usize, key: &[u8], types: usize) -> bool {
+    /// [`BlockIndex::overflow_may_hold`] for any of the `types` that an attribute can have, with one search for the key.
+    pub(crate) fn overflow_may_hold_key(&self, group: usize, key: &[u8], types: usize) -> bool {
         let Some(fence) = self.fences.get(group) else {
             return false;
         };
         let numbers = self.attribute_stats.numbers(key);
         numbers
             .iter()
-            .any(|number| fence.tail_keys.binary_search(number).is_ok())
-            || (numbers.len() < types && fence.tail_is_open && !self.lacks_key(key))
+            .any(|number| fence.overflow_keys.binary_search(number).is_ok())
+            || (numbers.len() < types && fence.overflow_is_open && !self.lacks_key(key))
     }
 
     /// Adds this section's attributes to the statistics of a block it will be merged into.
@@ -546,7 +546,7 @@ impl BlockIndex {
         let fences: usize = self
             .fences
             .iter()
-            .map(|f| size_of::<Fence>() + f.tail_keys.len() * 4)
+            .map(|f| size_of::<Fence>() + f.overflow_keys.len() * 4)
             .sum();
         self.chunks.len()
             + fences
@@ -565,13 +565,13 @@ fn read_fence(c: &mut ByteReader<'_>) -> Option<Fence> {
     let (offset, length) = (c.varint()?, c.varint()?);
     let (rows, traces) = (c.varint32()?, c.varint32()?);
     let (min_start, max_start, max_end) = (c.varint()?, c.varint()?, c.varint()?);
-    let tail_is_open = c.u8()? != 0;
+    let overflow_is_open = c.u8()? != 0;
     let count = c.count(CATALOGUE_KEYS_MAX)?;
     let mut last = 0u32;
-    let mut tail_keys = Vec::with_capacity(count);
+    let mut overflow_keys = Vec::with_capacity(count);
     for _ in 0..count {
         last = last.checked_add(c.varint32()?)?;
-        tail_keys.push(last);
+        overflow_keys.push(last);
     }
     Some(Fence {
         first_trace,
@@ -583,8 +583,8 @@ fn read_fence(c: &mut ByteReader<'_>) -> Option<Fence> {
         min_start,
         max_start,
         max_end,
-        tail_keys,
-        tail_is_open,
+        overflow_keys,
+        overflow_is_open,
     })
 }
 

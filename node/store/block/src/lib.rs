@@ -61,7 +61,7 @@ pub use format::PAGE_ROWS;
 pub use index::{AttributeSummary, BlockIndex, Fence, GroupContents, Totals};
 pub use local::LocalFile;
 pub use merge::clustering::{Clustering, SpillFile};
-pub use merge::seam::{Separated, Separation, merge_separating};
+pub use merge::seam::{SeparatedSeam, Separation, merge_separating};
 pub use merge::{
     MERGE_INPUTS_MAX, MERGE_READS_IN_FLIGHT, Merge, MergeOptions, merge, merge_by_tenant, merge_recounting,
 };
@@ -70,7 +70,8 @@ pub use reader::sizes::{OperationSize, RowGroupSizes, SpanPart};
 pub use reader::{Block, Columns, RowGroup, SectionLocation};
 pub use rewrite::{rewrite, rewrite_forgetting, rewrite_recounting};
 pub use rows::{
-    Attribute, AttributeView, CountsView, Owners, RowsView, SpanRows, SpanWriter, Sparse, SparseView, Text, TextView,
+    Attribute, AttributeView, CountsView, Owners, RowsView, SpanRows, SpanWriter, SparseColumn, SparseView, Text,
+    TextView,
 };
 pub use schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
 pub use writer::{BlockSummary, BlockWriter, SectionSummary};

@@ -20,13 +20,13 @@ pub(crate) const BITS_PER_KEY: f64 = 16.0 * CELLS_PER_KEY;
 
 /// A trace's hash and its run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Located {
+pub struct TraceLocation {
     /// Bytes, so that the struct has no padding.
     hash: [u8; 8],
     run: u16,
 }
 
-impl Located {
+impl TraceLocation {
     pub fn new(hash: u64, run: usize) -> Self {
         Self {
             hash: hash.to_le_bytes(),
@@ -40,7 +40,7 @@ impl Located {
 }
 
 /// Sorts the traces, and leaves one entry for each hash.
-pub fn deduplicate(traces: &mut Vec<Located>) {
+pub fn deduplicate(traces: &mut Vec<TraceLocation>) {
     traces.sort_unstable_by_key(|trace| trace.hash());
     traces.dedup_by(|next, kept| {
         if next.hash == kept.hash && next.run != kept.run {
@@ -59,7 +59,7 @@ fn cells_of(hash: u64, seed: u64, part_length: usize) -> [usize; 3] {
 }
 
 /// The locator of traces with [distinct hashes](deduplicate).
-pub fn build(traces: &[Located], runs: usize) -> Vec<u8> {
+pub fn build(traces: &[TraceLocation], runs: usize) -> Vec<u8> {
     let part_length =
         ((traces.len() as f64 * CELLS_PER_KEY / 3.0) as usize + BLOCK_BYTES).next_multiple_of(BLOCK_BYTES);
     let mut solutions = (0u64..).filter_map(|seed| Some((seed, solve(traces, seed, part_length)?)));
@@ -72,7 +72,7 @@ pub fn build(traces: &[Located], runs: usize) -> Vec<u8> {
 }
 
 /// Removes keys that have a cell to themselves until none is left, and sets those cells in the reverse order.
-fn solve(traces: &[Located], seed: u64, part_length: usize) -> Option<Vec<u16>> {
+fn solve(traces: &[TraceLocation], seed: u64, part_length: usize) -> Option<Vec<u16>> {
     let cells_of_key = |key: u32| cells_of(traces[key as usize].hash(), seed, part_length);
     let mut key_counts = vec![0u8; 3 * part_length];
     let mut xor_of_keys = vec![0u32; 3 * part_length];

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! file ── list   version:u16, tenant, unread blocks (id:u128), traces (id, found at, intervals), crc:u32; other numbers in LEB128
-//!       └ the directory and tail of a trace-id index without blocks, which is all that version 0.5 reads
+//!       └ the directory and trailer of a trace-id index without blocks, which is all that version 0.5 reads
 //! ```
 //!
 //! Out of scope: finding the traces (`shard::indexes::long_traces`).

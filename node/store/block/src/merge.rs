@@ -9,7 +9,7 @@
 //!
 //! Memory: the compressed bytes of one row group per input (3 to 6 MB each), and for each row of a batch
 //! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs.
-//! LLM messages are deduplicated as they are decoded. A batch in which they, the tail and the events take as much again gets fewer rows.
+//! LLM messages are deduplicated as they are decoded. A batch in which they, the overflow and the events take as much again gets fewer rows.
 //! A merge is CPU-bound and may run for seconds without yielding, so run it on a blocking thread.
 
 pub(crate) mod clustering;
@@ -354,9 +354,9 @@ fn decode_for(schema: &Schema, group: &RowGroup, rows: Range<u32>) -> Result<Spa
         .map(|def| (&*def.attribute.key, def.attribute.value_type));
     let wanted: hashbrown::HashSet<_> = columns.collect();
     let mut spans = group.spans(rows)?;
-    let is_in_tail = |def: &AttributeDef| group.index().tail_may_hold(group.number(), &def.attribute);
-    if schema.attributes().iter().any(is_in_tail) {
-        spans.expand_tail(&|key, value_type| wanted.contains(&(key, value_type)))?;
+    let is_in_overflow = |def: &AttributeDef| group.index().overflow_may_hold(group.number(), &def.attribute);
+    if schema.attributes().iter().any(is_in_overflow) {
+        spans.expand_overflow(&|key, value_type| wanted.contains(&(key, value_type)))?;
     }
     Ok(spans)
 }
@@ -366,7 +366,7 @@ fn decode_batch(schema: &Schema, inputs: &[Input<'_>], bound: Bound, bytes_max: 
     let (mut decoded, mut message_bytes) = (Vec::new(), 0);
     for (_, group, rows) in pieces(inputs, bound) {
         let spans = decode_for(schema, group, rows)?;
-        let beside = (spans.tail.text.bytes.len() + spans.events.text.bytes.len()) as u64;
+        let beside = (spans.overflow.text.bytes.len() + spans.events.text.bytes.len()) as u64;
         message_bytes +=
             spans.llm_messages.heap_bytes() as u64 + beside.saturating_sub(spans.len() as u64 * ROW_BYTES_MAX);
         decoded.push(spans);

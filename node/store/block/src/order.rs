@@ -565,7 +565,7 @@ fn texts<'v>(source: &'v RowsView<'_>) -> impl Iterator<Item = (&'v [u32], crate
         &source.events,
         &source.links,
         &source.extra,
-        &source.tail,
+        &source.overflow,
     ];
     let fixed = fixed.into_iter().map(|s| (s.rows, s.text));
     let plain = source.attributes.iter().filter_map(|a| match a.column.values {

@@ -133,7 +133,7 @@ pub(crate) enum Data<'a> {
     Bits(&'a [bool]),
 }
 
-/// One row of the tail or the events.
+/// One row of the overflow or the events.
 pub(crate) struct RawFields<'a> {
     pub ordinary: &'a [u8],
     /// The column and row of the LLM messages that follow.
@@ -207,8 +207,8 @@ impl ChunkEncoder {
                 let page = self.dictionary_page(*distinct, dictionary, compress != Compress::Nothing, out)?;
                 (Encoding::Dict, Some(page))
             }
-            Data::Clustered(tail) => {
-                let page = put_dictionary(&tail.page, tail.plain_bytes, tail.distinct, true, out);
+            Data::Clustered(overflow) => {
+                let page = put_dictionary(&overflow.page, overflow.plain_bytes, overflow.distinct, true, out);
                 (Encoding::Dict, Some(page))
             }
             Data::Bytes { .. } | Data::Fields(_) | Data::Fixed { .. } | Data::Bits(_) => (Encoding::Plain, None),
@@ -362,7 +362,7 @@ pub(crate) fn pad(packed: &mut Vec<u8>, bytes_min: usize) {
 fn gather(data: &Data<'_>, from: usize, to: usize, out: &mut Vec<u8>) {
     match data {
         Data::Dict { ids, distinct, .. } => put_ids(&ids[from..to], *distinct, out),
-        Data::Clustered(tail) => put_ids(&tail.ids[from..to], tail.distinct, out),
+        Data::Clustered(overflow) => put_ids(&overflow.ids[from..to], overflow.distinct, out),
         Data::Bytes { ends, bytes } => {
             let mut start = if from == 0 { 0 } else { ends[from - 1] as usize };
             out.reserve(ends[from..to].last().map_or(0, |e| *e as usize - start) + 4 * (to - from));

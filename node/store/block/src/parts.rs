@@ -80,14 +80,14 @@ impl RowsView<'_> {
             };
             text_at(one.column.values, at)
         });
-        let in_tail = || {
-            let mut tail = model::otlp::attributes(self.tail.get(row as u32), span_field::ATTRIBUTES).flatten();
-            match ValueRef::from_any_value(tail.find(|(key, _)| *key == parts::ADDRESS_KEY.as_bytes())?.1) {
+        let in_overflow = || {
+            let mut overflow = model::otlp::attributes(self.overflow.get(row as u32), span_field::ATTRIBUTES).flatten();
+            match ValueRef::from_any_value(overflow.find(|(key, _)| *key == parts::ADDRESS_KEY.as_bytes())?.1) {
                 Ok(ValueRef::String(text)) => Some(text),
                 _ => None,
             }
         };
-        texts.next().or_else(in_tail).unwrap_or_default()
+        texts.next().or_else(in_overflow).unwrap_or_default()
     }
 
     /// Appends `span` with the resource and scope of `row`.

@@ -4,7 +4,7 @@
 //! A filter is evaluated once per dictionary entry. If it matches none, no data page is decoded. Otherwise ids are
 //! turned into bits as they are unpacked, one page at a time, so no intermediate buffer is longer than a page.
 
-use model::column::{Dict, Sorted, Verdict};
+use model::column::{Dict, FilterBitmaps, FilterOutcome};
 
 use crate::decode::{Chunk, CorruptPage};
 use crate::error::Result;
@@ -23,13 +23,13 @@ impl RowGroup {
         &self,
         column: usize,
         wanted: &[u64],
-        predicate: &dyn Fn(&Dict) -> Vec<Verdict>,
-    ) -> Result<Option<Sorted>> {
+        predicate: &dyn Fn(&Dict) -> Vec<FilterOutcome>,
+    ) -> Result<Option<FilterBitmaps>> {
         self.chunk(column, |chunk| chunk.sort_rows(wanted, predicate))
     }
 
     /// [`RowGroup::sort_rows`] for a caller that has kept the column's dictionary, and has a verdict on each entry.
-    pub fn sort_rows_with(&self, column: usize, wanted: &[u64], verdicts: &[Verdict]) -> Result<Sorted> {
+    pub fn sort_rows_with(&self, column: usize, wanted: &[u64], verdicts: &[FilterOutcome]) -> Result<FilterBitmaps> {
         self.chunk(column, |chunk| chunk.sort_rows_with(wanted, verdicts))
     }
 
@@ -38,8 +38,8 @@ impl RowGroup {
         &self,
         field: Field,
         wanted: &[u64],
-        predicate: &dyn Fn(&Dict) -> Vec<Verdict>,
-    ) -> Result<Option<Sorted>> {
+        predicate: &dyn Fn(&Dict) -> Vec<FilterOutcome>,
+    ) -> Result<Option<FilterBitmaps>> {
         let of_status = |dict: &Dict| predicate(&without_absent_status(dict.clone()));
         match field {
             Field::Status => self.sort_rows(field.ordinal(), wanted, &of_status),
@@ -52,22 +52,22 @@ impl Chunk<'_> {
     fn sort_rows(
         &self,
         wanted: &[u64],
-        predicate: &dyn Fn(&Dict) -> Vec<Verdict>,
-    ) -> Result<Option<Sorted>, CorruptPage> {
+        predicate: &dyn Fn(&Dict) -> Vec<FilterOutcome>,
+    ) -> Result<Option<FilterBitmaps>, CorruptPage> {
         let Some(dict) = self.dictionary()?.and_then(crate::decode::Dictionary::into_dict) else {
             return Ok(None);
         };
         self.sort_rows_with(wanted, &predicate(&dict)).map(Some)
     }
 
-    fn sort_rows_with(&self, wanted: &[u64], verdicts: &[Verdict]) -> Result<Sorted, CorruptPage> {
+    fn sort_rows_with(&self, wanted: &[u64], verdicts: &[FilterOutcome]) -> Result<FilterBitmaps, CorruptPage> {
         let words = (self.rows as usize).div_ceil(64);
-        let is_any = |wanted: Verdict| verdicts.contains(&wanted);
-        let mut sorted = Sorted {
+        let is_any = |wanted: FilterOutcome| verdicts.contains(&wanted);
+        let mut sorted = FilterBitmaps {
             kept: vec![0; words],
-            unsure: vec![0; if is_any(Verdict::Unsure) { words } else { 0 }],
+            unsure: vec![0; if is_any(FilterOutcome::Unsure) { words } else { 0 }],
         };
-        if !is_any(Verdict::Yes) && !is_any(Verdict::Unsure) {
+        if !is_any(FilterOutcome::Yes) && !is_any(FilterOutcome::Unsure) {
             return Ok(sorted);
         }
         // By id whether it has the verdict, and the id if only one has.
@@ -76,7 +76,7 @@ impl Chunk<'_> {
             let only = memchr::memchr(1, &table).filter(|first| memchr::memrchr(1, &table) == Some(*first));
             (table, only)
         };
-        let (tables, mut rows) = ([Verdict::Yes, Verdict::Unsure].map(table), Vec::new());
+        let (tables, mut rows) = ([FilterOutcome::Yes, FilterOutcome::Unsure].map(table), Vec::new());
         const PAGE_WORDS: usize = PAGE_ROWS as usize / 64;
         let pages = wanted.chunks(PAGE_WORDS).take(self.meta.pages.len()).enumerate();
         let pages = pages.filter(|(_, words)| words.iter().any(|word| *word != 0));

@@ -10,11 +10,11 @@ mod assemble;
 mod attribute;
 mod former;
 mod identity;
+mod overflow;
 mod pages;
 pub mod sizes;
 pub(crate) mod slices;
 mod streamed;
-mod tail;
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -25,7 +25,7 @@ use model::column::{Column, Dict, OwnedValues, Seconds};
 use model::{TenantId, TraceId, Value};
 
 use crate::clustered::OpenFrames;
-use crate::decode::{Chunk, CorruptPage, Decoded, Dictionary, Plain};
+use crate::decode::{Chunk, CorruptPage, DecodedRows, Dictionary, PlainValues};
 use crate::error::{Error, Result};
 use crate::filter::Filters;
 use crate::format::PAGE_ROWS;
@@ -200,7 +200,7 @@ impl Block {
             index: self.index.clone(),
             group,
             source,
-            tail_frames: Arc::default(),
+            overflow_frames: Arc::default(),
         }
     }
 
@@ -271,7 +271,7 @@ pub struct RowGroup {
     group: usize,
     source: Source,
     /// Kept between the slices that a merge reads.
-    tail_frames: Arc<Mutex<OpenFrames>>,
+    overflow_frames: Arc<Mutex<OpenFrames>>,
 }
 
 impl RowGroup {
@@ -287,7 +287,7 @@ impl RowGroup {
             index,
             group,
             source: Source::Fetched(vec![(0, bytes)]),
-            tail_frames: Arc::default(),
+            overflow_frames: Arc::default(),
         })
     }
 
@@ -345,7 +345,7 @@ impl RowGroup {
     /// A [streamed](RowGroup::is_streamed) column holds no whole page.
     pub fn decoding_bytes(&self, columns: Columns<'_>) -> usize {
         let is_streamed = |column: usize| {
-            let raw_fields = [Field::Tail, Field::Events].into_iter();
+            let raw_fields = [Field::Overflow, Field::Events].into_iter();
             raw_fields
                 .filter(|field| field.ordinal() == column)
                 .any(|field| self.is_streamed(field))
@@ -408,12 +408,12 @@ impl RowGroup {
         Ok(())
     }
 
-    fn decode(&self, column: usize) -> Result<Decoded> {
+    fn decode(&self, column: usize) -> Result<DecodedRows> {
         self.chunk(column, |chunk| chunk.decode(0, chunk.meta.pages.len()))
     }
 
     /// Decodes `rows` of a column, renumbered from zero. Reads only the pages that hold them.
-    fn decode_rows(&self, column: usize, rows: &Range<u32>) -> Result<Decoded> {
+    fn decode_rows(&self, column: usize, rows: &Range<u32>) -> Result<DecodedRows> {
         if rows.start == 0 && rows.end as usize == self.len() {
             return self.decode(column);
         }
@@ -442,19 +442,19 @@ impl RowGroup {
     pub fn column_with(&self, column: usize, dict: &Arc<Dict>, rows: &[u32]) -> Result<Column> {
         let skipped = Dictionary::Skipped(dict.view().len());
         match self.chunk(column, |chunk| chunk.decode_with(Some(skipped), rows))? {
-            Decoded {
+            DecodedRows {
                 rows,
-                values: Plain::Ids { ids, .. },
+                values: PlainValues::Ids { ids, .. },
             } => {
                 let dict = Arc::clone(dict);
                 let values = OwnedValues::Dict { ids, dict };
                 Ok(Column { rows, values })
             }
-            Decoded { .. } => Err(self.corrupt(column, 0, "dictionary page")),
+            DecodedRows { .. } => Err(self.corrupt(column, 0, "dictionary page")),
         }
     }
 
-    fn decode_at(&self, column: usize, rows: &[u32]) -> Result<Decoded> {
+    fn decode_at(&self, column: usize, rows: &[u32]) -> Result<DecodedRows> {
         self.chunk(column, |chunk| chunk.decode_at(rows))
     }
 
@@ -518,7 +518,7 @@ impl RowGroup {
     fn traces_in(&self, rows: &Range<u32>) -> Result<(Vec<u32>, Vec<TraceId>)> {
         let column = Field::TraceId.ordinal();
         match self.decode_rows(column, rows)?.values {
-            Plain::Ids {
+            PlainValues::Ids {
                 ids,
                 dictionary: Dictionary::Fixed16(values),
             } => Ok((ids, values.into_iter().map(TraceId).collect())),
@@ -550,7 +550,7 @@ impl RowGroup {
         let column = Field::StartSeconds.ordinal();
         let decoded = rows.map_or_else(|| self.decode(column), |rows| self.decode_at(column, rows))?;
         Ok(match decoded.values {
-            Plain::Ids {
+            PlainValues::Ids {
                 ids,
                 dictionary: Dictionary::Numbers(seconds),
             } => {
@@ -600,7 +600,7 @@ impl RowGroup {
         let column = Field::TraceStart.ordinal();
         let bases = self.decode_rows(column, rows)?.values;
         let corrupt = || self.corrupt(column, 0, "numbers");
-        if let Plain::Ids {
+        if let PlainValues::Ids {
             ids,
             dictionary: Dictionary::Numbers(bases),
         } = &bases

@@ -108,7 +108,7 @@ pub struct RowsView<'a> {
     /// Raw OTLP fields, tags included.
     pub extra: SparseView<'a>,
     /// Raw `attributes` fields without a column.
-    pub tail: SparseView<'a>,
+    pub overflow: SparseView<'a>,
     /// Further attributes and events, if any row has the messages of an LLM.
     pub llm_messages: Option<&'a LlmMessages>,
     /// The numbers of attributes, events and links that the sender dropped.
@@ -173,7 +173,7 @@ impl<'a> RowsView<'a> {
             events: sparse(table.events()),
             links: sparse(table.links()),
             extra: sparse(table.extra()),
-            tail: sparse(table.tail()),
+            overflow: sparse(table.overflow()),
             llm_messages: Some(table.llm_messages()).filter(|messages| messages.expanded_bytes() > 0),
             dropped: [
                 counts(table.dropped_attributes()),
@@ -226,7 +226,7 @@ impl<'a> RowsView<'a> {
     fn write_span_with(&self, row: u32, attributes: impl Iterator<Item = (&'a [u8], ValueRef<'a>)>, out: &mut Vec<u8>) {
         otlp::write_span(out, &self.parts(row), |out| {
             attributes.for_each(|(key, value)| model::table::write_attribute(out, key, value));
-            out.extend_from_slice(self.tail.get(row));
+            out.extend_from_slice(self.overflow.get(row));
             if let Some(messages) = self.llm_messages {
                 messages.write(row, out);
             }
@@ -329,13 +329,13 @@ impl Text {
 
 /// The owned form of [`SparseView`].
 #[derive(Debug, Clone, Default)]
-pub struct Sparse {
+pub struct SparseColumn {
     /// The rows that have a value, ascending.
     pub rows: Vec<u32>,
     pub text: Text,
 }
 
-impl Sparse {
+impl SparseColumn {
     pub fn view(&self) -> SparseView<'_> {
         SparseView {
             rows: &self.rows,
@@ -368,12 +368,12 @@ pub struct SpanRows {
     pub(crate) resource: Vec<u32>,
     pub(crate) scope: Vec<u32>,
     pub(crate) owners: Arc<Owners>,
-    pub(crate) trace_state: Sparse,
-    pub(crate) status_message: Sparse,
-    pub(crate) events: Sparse,
-    pub(crate) links: Sparse,
-    pub(crate) extra: Sparse,
-    pub(crate) tail: Sparse,
+    pub(crate) trace_state: SparseColumn,
+    pub(crate) status_message: SparseColumn,
+    pub(crate) events: SparseColumn,
+    pub(crate) links: SparseColumn,
+    pub(crate) extra: SparseColumn,
+    pub(crate) overflow: SparseColumn,
     pub(crate) llm_messages: LlmMessages,
     pub(crate) dropped: [(Vec<u32>, Vec<u32>); 3],
     pub(crate) attributes: Vec<Attribute>,
@@ -472,7 +472,7 @@ impl SpanRows {
             events: self.events.view(),
             links: self.links.view(),
             extra: self.extra.view(),
-            tail: self.tail.view(),
+            overflow: self.overflow.view(),
             llm_messages: Some(&self.llm_messages).filter(|messages| messages.expanded_bytes() > 0),
             dropped: [0, 1, 2].map(|i| CountsView {
                 rows: &self.dropped[i].0,
@@ -490,16 +490,16 @@ impl SpanRows {
         }
     }
 
-    /// Moves the attributes that `wanted` accepts from the tail into columns of their own, because the block being
+    /// Moves the attributes that `wanted` accepts from the overflow into columns of their own, because the block being
     /// written has such columns.
-    pub(crate) fn expand_tail(&mut self, wanted: &dyn Fn(&[u8], ValueType) -> bool) -> crate::Result<()> {
-        if self.tail.rows.is_empty() {
+    pub(crate) fn expand_overflow(&mut self, wanted: &dyn Fn(&[u8], ValueType) -> bool) -> crate::Result<()> {
+        if self.overflow.rows.is_empty() {
             return Ok(());
         }
 
         let mut columns: Vec<(AttributeKey, Builder)> = Vec::new();
-        let mut rest = Sparse::default();
-        let view = self.tail.view();
+        let mut rest = SparseColumn::default();
+        let view = self.overflow.view();
         let mut left: Vec<u8> = Vec::new();
         for (at, &row) in view.rows.iter().enumerate() {
             left.clear();
@@ -533,7 +533,7 @@ impl SpanRows {
                 rest.text.push(&left);
             }
         }
-        self.tail = rest;
+        self.overflow = rest;
         self.attributes.extend(columns.into_iter().map(|(key, b)| Attribute {
             key,
             column: b.finish(),

@@ -76,7 +76,7 @@ pub enum Field {
     /// Raw fields that have no column, tags included.
     Extra,
     /// Raw `attributes` fields of OTLP (tag 9 included) of attributes without a column.
-    Tail,
+    Overflow,
 }
 
 impl Field {
@@ -110,7 +110,7 @@ impl Field {
         Field::Events,
         Field::Links,
         Field::Extra,
-        Field::Tail,
+        Field::Overflow,
     ];
 
     /// The column's number, which is also its position in a file of version 1 or 2.
@@ -159,7 +159,7 @@ impl Field {
             Field::Events => ("events", Form::Bytes, optional),
             Field::Links => ("links", Form::Bytes, optional),
             Field::Extra => ("extra", Form::Bytes, optional),
-            Field::Tail => ("attributes_tail", Form::Bytes, optional),
+            Field::Overflow => ("attributes_tail", Form::Bytes, optional),
         }
     }
 }
@@ -208,7 +208,7 @@ impl AttributeKey {
 
     /// The seed of its filter keys ([`crate::bloom::hash`]). Part of the format.
     pub fn seed(&self) -> u64 {
-        // Seeds 0 and 1 are reserved for the filters of trace ids and of the tail.
+        // Seeds 0 and 1 are reserved for the filters of trace ids and of the overflow.
         twox_hash::XxHash3_64::oneshot_with_seed(self.value_type as u64, &self.key).max(2)
     }
 
@@ -291,7 +291,7 @@ impl Schema {
     /// Chooses the attribute columns: the most frequent ones, at most 64, each in at least 0.5 % of the spans. Ordered
     /// by frequency, ties by key, so that equal inputs give equal blocks. Numbered keys get the columns that are left.
     /// Wide columns, such as URLs, then move to the end, so that the narrow ones can be read with one request.
-    /// The messages of LLMs get none: in the tail, keys with the same text are compressed together.
+    /// The messages of LLMs get none: in the overflow, keys with the same text are compressed together.
     pub fn choose(stats: &BlockStats) -> Self {
         let mut ranked: Vec<_> = stats
             .attributes

@@ -15,7 +15,7 @@ use crate::format::{
     BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, CLUSTERED_VERSION, SORTED_VERSION, TRACE_FILTER_BITS, VERSION,
 };
 use crate::index::{Contents, Fence, IndexParts, LISTED_NAMES_MAX, Totals};
-use crate::locator::{self, Located};
+use crate::locator::{self, TraceLocation};
 use crate::nested::NestedKeys;
 use crate::order::NONE;
 use crate::page::crc32;
@@ -32,8 +32,8 @@ pub(crate) const TRACE_CHECK_SEED: u64 = 2;
 pub(crate) const LOCATOR_SEED: u64 = 3;
 /// Names the checksums of the [pages](crate::filter::paged) of a clustered section's filters.
 pub(crate) const PAGE_CHECKSUMS_SEED: u64 = 4;
-/// The seed of the filter of all strings in the tail, which a stored block may have.
-pub(crate) const TAIL_SEED: u64 = 1;
+/// The seed of the filter of all strings in the overflow, which a stored block may have.
+pub(crate) const OVERFLOW_SEED: u64 = 1;
 
 #[derive(Debug)]
 pub(crate) struct Section {
@@ -56,7 +56,7 @@ pub(crate) struct Section {
     pub attribute_stats: AttributeStats,
     pub nested: NestedKeys,
     pub contents: Contents,
-    pub traces: Vec<Located>,
+    pub traces: Vec<TraceLocation>,
     /// The number of the sorted run that is being written.
     pub run: usize,
     /// Traces that were split over several row groups.

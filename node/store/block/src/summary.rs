@@ -23,9 +23,9 @@ mod weighted;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use counts::{Counts, Key, Plan, Table, Tally};
+use counts::{Counts, Key, Plan, SpanTally, Table};
 use hashbrown::HashSet;
-use model::cells::{Cell, CellTable, Durations};
+use model::cells::{CellTable, Durations, SummaryCell};
 
 pub(crate) use self::counting::RowCounter;
 use self::model_usage::ModelCalls;
@@ -135,9 +135,9 @@ impl Group {
 /// A summary at one grain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// Indexed by [`Cell::group`].
+    /// Indexed by [`SummaryCell::group`].
     pub groups: Vec<Group>,
-    /// The unit of [`Cell::interval`]. `None`: there were too many cells at every grain, and the summary has none.
+    /// The unit of [`SummaryCell::interval`]. `None`: there were too many cells at every grain, and the summary has none.
     pub grain: Option<Grain>,
     pub cells: CellTable,
     /// The same cells with packed [`totals::Totals`] in place of their histograms.
@@ -333,7 +333,7 @@ impl Summary {
                 Durations::new(cell.durations).filter(|_| is_root || counts::definitions::is_incoming(*kind))?;
             let weight = details.map_or(Some(model::weight::ONE), |details| details.weight.of_counts())?;
             let spans = durations.map(|(code, spans)| ((model::log_buckets::representative(code) * 1e9) as i64, spans));
-            let tally = Tally::of_durations(spans, *status == STATUS_ERROR, weight);
+            let tally = SpanTally::of_durations(spans, *status == STATUS_ERROR, weight);
             let name = if let Service::Named(name) = service {
                 &**name
             } else {
@@ -399,7 +399,7 @@ impl Summary {
             let numbers: Vec<u32> = part.groups.iter().map(number).collect();
             let divisor = unit / part.grain.map_or(1, Grain::intervals);
             for (all, table) in [(&mut cells, &part.cells), (&mut totals, &part.totals)] {
-                all.extend(table.iter().map(|cell| Cell {
+                all.extend(table.iter().map(|cell| SummaryCell {
                     group: numbers[cell.group as usize],
                     interval: cell.interval.div_ceil(divisor),
                     ..cell

@@ -7,7 +7,7 @@
 //! ```text
 //! file ── page 0 … n   entries sorted by hash: delta of the 40-bit hash, block ordinal, row group (LEB128 each)
 //!       │ directory    zstd of: blocks (object, index range, bloom range, row-group ranges), pages (first hash, end, crc)
-//!       └ tail         directory offset:u64 stored:u32 plain:u32 crc:u32 version:u16 reserved:u16 "VTIX"
+//!       └ trailer      directory offset:u64 stored:u32 plain:u32 crc:u32 version:u16 reserved:u16 "VTIX"
 //! ```
 //! The key is a hash and not a prefix of the id, because 64-bit ids padded with zeros share their first half. With 74
 //! million indexed traces, forty bits give a false positive for one absent trace in fifteen thousand, which costs one
@@ -47,7 +47,7 @@ const PAGE_BYTES: usize = 16 << 10;
 const PAGES_MAX: usize = 8 << 20;
 const VERSION: u16 = 1;
 const MAGIC: [u8; 4] = *b"VTIX";
-pub(crate) const TAIL_BYTES: u64 = 28;
+pub(crate) const TRAILER_BYTES: u64 = 28;
 const HASH_BITS: u32 = 40;
 
 /// The key of a trace in an index.
@@ -159,9 +159,9 @@ fn read_entry(c: &mut ByteReader<'_>) -> Option<(u64, Place)> {
 /// Parses the bytes from the directory's start at `offset` to the end of the index.
 pub fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
     let corrupt = |at: usize, what| Error::corrupt(object, offset + at as u64, what);
-    let start = bytes.len().saturating_sub(TAIL_BYTES as usize);
-    let (packed, tail) = bytes.split_at(start);
-    let mut c = ByteReader::new(tail);
+    let start = bytes.len().saturating_sub(TRAILER_BYTES as usize);
+    let (packed, trailer) = bytes.split_at(start);
+    let mut c = ByteReader::new(trailer);
     let mut fields = || Some((c.u64()?, c.u32()?, c.u32()?, c.u32()?, c.u16()?, c.u16()?, c.take(4)?));
     let (directory, stored, plain, crc, version, _, magic) =
         fields().ok_or_else(|| corrupt(start, "trace index tail"))?;

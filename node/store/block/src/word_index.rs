@@ -3,7 +3,7 @@
 //! ```text
 //! file ── page 0 … n   postings by the word's 36-bit hash, see `page`
 //!       │ directory    a skippable zstd frame: version, blocks, pages (first hash, length, crc)
-//!       └ the directory and tail of a trace-id index without blocks
+//!       └ the directory and trailer of a trace-id index without blocks
 //! ```
 //! A posting names a *slot*. A block has one slot for the words of its resources and scopes, and then one for each row group.
 //!
@@ -24,7 +24,7 @@ pub use self::writer::WordIndexWriter;
 use crate::error::{Error, Result};
 use crate::page::crc32;
 use crate::range::{RangeReader, read_checked};
-use crate::trace_index::{TAIL_BYTES, open_directory};
+use crate::trace_index::{TRAILER_BYTES, open_directory};
 
 /// Maximum slots of one index.
 pub const SLOTS_MAX: u64 = 1 << SLOT_BITS;
@@ -103,9 +103,9 @@ impl WordIndex {
 
     /// Opens an object of `bytes` without its record in the catalog: two requests.
     pub async fn open_unlisted(reader: &Arc<dyn RangeReader>, object: &str, bytes: u64) -> Result<Self> {
-        let (object, start): (Arc<str>, _) = (object.into(), bytes.saturating_sub(TAIL_BYTES));
-        let offset = |tail: Bytes| {
-            let offset = ByteReader::new(&tail).u64().filter(|offset| *offset < start);
+        let (object, start): (Arc<str>, _) = (object.into(), bytes.saturating_sub(TRAILER_BYTES));
+        let offset = |trailer: Bytes| {
+            let offset = ByteReader::new(&trailer).u64().filter(|offset| *offset < start);
             offset.ok_or_else(|| Error::corrupt(&object, start, "word index tail"))
         };
         let offset = read_checked(reader, &object, start..bytes, offset).await?;

@@ -42,7 +42,7 @@ use crate::encode::{Chunker, EncodedChunk};
 use crate::error::{Error, Result, check_limit};
 use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUP_ROWS, ROW_GROUPS_MAX, SORTED_VERSION, ZSTD_LEVEL};
 use crate::index::{Fence, Totals, put_chunks, trace_range};
-use crate::locator::Located;
+use crate::locator::TraceLocation;
 use crate::order::{self, Group, Layout};
 use crate::owner_ids::{OwnerIds, owner_ids, resources};
 use crate::page::{Compress, Encoding};
@@ -369,7 +369,7 @@ fn record_group(
         section.totals.traces += 1;
         section
             .traces
-            .push(Located::new(bloom::hash(TRACE_SEED, &slot.id.0), section.run));
+            .push(TraceLocation::new(bloom::hash(TRACE_SEED, &slot.id.0), section.run));
     }
     let totals = &mut section.totals;
     totals.spans += u64::from(group.rows());
@@ -388,8 +388,8 @@ fn record_group(
         min_start: group_stats.min_start,
         max_start: group_stats.max_start,
         max_end: group_stats.max_end,
-        tail_keys: group_stats.tail_keys,
-        tail_is_open: group_stats.tail_is_open,
+        overflow_keys: group_stats.overflow_keys,
+        overflow_is_open: group_stats.overflow_is_open,
     });
 }
 

@@ -2,7 +2,7 @@
 
 use model::{BlockId, LogIndex, TenantId};
 
-use super::{BlockRecord, GroupKey, ObjectId, ObjectRecord, Tombstones, TraceIndexRecord};
+use super::{BlockRecord, GroupKey, IndexRecord, ObjectId, ObjectRecord, Tombstones};
 
 /// A change to the catalog. Encoded with [`Command::encode`].
 #[derive(Debug, Clone, PartialEq)]
@@ -51,7 +51,7 @@ pub enum Command {
         /// The indexes to remove; all must be in the catalog and belong to `tenant`.
         old: Vec<ObjectId>,
         /// The uploaded index.
-        new: Option<TraceIndexRecord>,
+        new: Option<IndexRecord>,
     },
     /// Declares that the object is about to be uploaded. If it never enters the catalog, the garbage collector may
     /// delete it.

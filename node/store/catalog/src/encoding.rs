@@ -16,8 +16,8 @@ use prost::Message as _;
 
 use super::protobuf::{get_each, narrow, parse, put, required};
 use super::{
-    BlockExtent, BlockRecord, ByteRange, CatalogView, Cause, Command, DeleteReason, GroupKey, LogRange, ObjectId,
-    ObjectRecord, PendingObject, Settlement, SplitTraces, Spread, Tombstones, TraceIndexRecord,
+    BlockExtent, BlockRecord, ByteRange, CatalogView, Cause, Command, DeleteReason, GroupKey, IndexKind, IndexRecord,
+    LogRange, ObjectId, ObjectRecord, PendingObject, Settlement, SplitTraces, Spread, Tombstones,
 };
 
 // A field on each line, as in a .proto file.
@@ -321,24 +321,26 @@ fn get_object(object: schema::Object) -> Result<ObjectRecord> {
     })
 }
 
-fn of_index(index: &TraceIndexRecord) -> schema::Index {
+fn of_index(index: &IndexRecord) -> schema::Index {
     let (first_hash, last_hash) = index.hashes.unzip();
+    let (blocks, entries) = index.kind.to_stored();
     schema::Index {
         tenant: index.tenant.as_str().to_owned(),
         object: of_object(&index.object),
-        blocks: index.blocks.into(),
-        entries: index.entries,
+        blocks: blocks.into(),
+        entries,
         first_hash,
         last_hash,
     }
 }
 
-fn get_index(index: schema::Index) -> Result<TraceIndexRecord> {
-    Ok(TraceIndexRecord {
+fn get_index(index: schema::Index) -> Result<IndexRecord> {
+    let object = get_object(index.object)?;
+    let kind = IndexKind::from_stored(&object.path, narrow(index.blocks, "blocks")?, index.entries);
+    Ok(IndexRecord {
         tenant: TenantId::new(&index.tenant)?,
-        object: get_object(index.object)?,
-        blocks: narrow(index.blocks, "blocks")?,
-        entries: index.entries,
+        object,
+        kind: kind.ok_or(DecodeError::OutOfRange("blocks"))?,
         hashes: index.first_hash.zip(index.last_hash),
     })
 }

@@ -36,8 +36,8 @@ mod view;
 
 pub use self::command::{CatalogError, Change, Command, DeleteReason};
 pub use self::record::{
-    AHEAD_NANOS, BlockExtent, BlockRecord, ByteRange, LONG_TRACES_PREFIX, LogRange, ObjectId, ObjectRecord,
-    ROLLUP_PREFIX, Settlement, SplitTraces, TraceIndexRecord, WORD_INDEX_PREFIX,
+    AHEAD_NANOS, BlockExtent, BlockRecord, ByteRange, IndexKind, IndexRecord, LONG_TRACES_PREFIX, LogRange, ObjectId,
+    ObjectRecord, ROLLUP_PREFIX, Settlement, SplitTraces, WORD_INDEX_PREFIX,
 };
 pub use self::spread::Spread;
 pub use self::tombstones::{Cause, TOMBSTONES_MAX, TOMBSTONES_PER_COMMAND, Tombstones};
@@ -254,7 +254,7 @@ impl Catalog {
         &mut self,
         tenant: &TenantId,
         old: &[ObjectId],
-        new: Option<TraceIndexRecord>,
+        new: Option<IndexRecord>,
         now: RingTime,
     ) -> Result<Change, CatalogError> {
         if old.is_empty() && new.is_none() {

@@ -179,42 +179,85 @@ pub struct BlockRecord {
     pub created_unix_nanos: u64,
 }
 
-/// A merged trace-id index over many blocks of one tenant. The object lists the blocks. Lookups ignore blocks that have
-/// left the catalog, and read newer blocks one by one.
+/// An object that is derived from many blocks of one tenant. The object lists the blocks. Readers ignore blocks that have left the
+/// catalog, and read newer blocks one by one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TraceIndexRecord {
+pub struct IndexRecord {
     pub tenant: TenantId,
-    /// The index object. Its `footer` extends from the start of the index's directory to the end of the object.
+    /// The object's `footer` extends from the start of its directory to its end.
     pub object: ObjectRecord,
-    /// The number of blocks that the index was built from. A list of long traces has 1 here if it is empty.
-    pub blocks: u32,
-    /// The number of (trace, row group) pairs in the index. A rollup has its period here, and a list of long traces its watermark.
-    pub entries: u64,
+    pub kind: IndexKind,
     /// A range that includes the [`TenantId::placement_hash`] of all its traces. Needs feature level 2.
     pub hashes: Option<(u64, u64)>,
 }
 
-/// The start of a word index's key. Only its key tells it from a trace-id index.
+/// What an [`IndexRecord`] names. `blocks` is the number of blocks that the object was built from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IndexKind {
+    /// `entries` is the number of (trace, row group) pairs.
+    TraceIds { blocks: u32, entries: u64 },
+    /// `entries` is the number of postings.
+    Words { blocks: u32, entries: u64 },
+    /// The sum of the summaries of some hours, which are counted from the Unix epoch.
+    Rollup { blocks: u32, first_hour: u64, hours: u16 },
+    /// See `shard::indexes::long_traces`. `length` is the number of traces and unread blocks in the list.
+    LongTraces { length: u32, watermark_unix_nanos: u64 },
+}
+
+/// The start of a word index's key. Only the key tells the kind of a stored record.
 pub const WORD_INDEX_PREFIX: &str = "traces/words=";
 /// The start of a rollup's key.
 pub const ROLLUP_PREFIX: &str = "traces/rollups=";
 /// The start of the key of a list of long traces.
 pub const LONG_TRACES_PREFIX: &str = "traces/long=";
 
-impl TraceIndexRecord {
-    /// Whether the object is a word index, which has no trace ids.
-    pub fn has_words(&self) -> bool {
-        self.object.path.starts_with(WORD_INDEX_PREFIX)
+impl IndexKind {
+    /// Returns the kind that two stored numbers stand for under this key. `None` if no kind has these numbers.
+    pub(super) fn from_stored(key: &str, blocks: u32, entries: u64) -> Option<Self> {
+        Some(if key.starts_with(WORD_INDEX_PREFIX) {
+            Self::Words { blocks, entries }
+        } else if key.starts_with(ROLLUP_PREFIX) {
+            Self::Rollup {
+                blocks,
+                first_hour: entries >> u16::BITS,
+                hours: u16::try_from(entries & u64::from(u16::MAX)).ok()?,
+            }
+        } else if key.starts_with(LONG_TRACES_PREFIX) {
+            Self::LongTraces {
+                length: blocks.checked_sub(1)?,
+                watermark_unix_nanos: entries,
+            }
+        } else {
+            Self::TraceIds { blocks, entries }
+        })
     }
 
-    /// Whether the object is a rollup of summaries, which has no trace ids either.
-    pub fn is_rollup(&self) -> bool {
-        self.object.path.starts_with(ROLLUP_PREFIX)
+    /// Returns the stored fields `blocks` and `entries`. The first of them must not be 0.
+    pub(super) fn to_stored(self) -> (u32, u64) {
+        match self {
+            Self::TraceIds { blocks, entries } | Self::Words { blocks, entries } => (blocks, entries),
+            Self::Rollup {
+                blocks,
+                first_hour,
+                hours,
+            } => (blocks, first_hour << u16::BITS | u64::from(hours)),
+            Self::LongTraces {
+                length,
+                watermark_unix_nanos,
+            } => (length.saturating_add(1), watermark_unix_nanos),
+        }
     }
+}
 
-    /// Whether the object is a list of long traces (`shard::indexes::long_traces`).
-    pub fn lists_long_traces(&self) -> bool {
-        self.object.path.starts_with(LONG_TRACES_PREFIX)
+impl IndexRecord {
+    /// The number of blocks that the object was built from; 0 for a list of long traces, which names none.
+    pub fn blocks(&self) -> u32 {
+        match self.kind {
+            IndexKind::TraceIds { blocks, .. } | IndexKind::Words { blocks, .. } | IndexKind::Rollup { blocks, .. } => {
+                blocks
+            }
+            IndexKind::LongTraces { .. } => 0,
+        }
     }
 
     /// Whether the index may list a trace with this placement hash.
@@ -222,10 +265,14 @@ impl TraceIndexRecord {
         self.hashes.is_none_or(|(first, last)| (first..=last).contains(&hash))
     }
 
-    /// Whether its fields are consistent.
+    /// Whether its fields are consistent, and its key gives it the same kind when it is read again.
     pub(super) fn is_plausible(&self) -> bool {
         let footer = self.object.footer;
-        self.blocks > 0 && footer.length > 0 && footer.end() == Some(self.object.bytes)
+        let (blocks, entries) = self.kind.to_stored();
+        blocks > 0
+            && IndexKind::from_stored(&self.object.path, blocks, entries) == Some(self.kind)
+            && footer.length > 0
+            && footer.end() == Some(self.object.bytes)
     }
 }
 

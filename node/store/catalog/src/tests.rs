@@ -118,12 +118,11 @@ fn merge(old: &[u64], n: u64, of: u8) -> Command {
     }
 }
 
-fn trace_index(n: u64, of: u8, named_unix_nanos: u64) -> TraceIndexRecord {
-    TraceIndexRecord {
+fn trace_index(n: u64, of: u8, named_unix_nanos: u64) -> IndexRecord {
+    IndexRecord {
         tenant: tenant(of),
         object: object(object_named(n, named_unix_nanos)),
-        blocks: 3,
-        entries: 70,
+        kind: IndexKind::TraceIds { blocks: 3, entries: 70 },
         hashes: None,
     }
 }

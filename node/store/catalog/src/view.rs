@@ -8,7 +8,9 @@ use std::sync::Arc;
 use model::{BlockId, LogIndex, TenantId};
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 
-use super::{ANNOUNCED_MAX, BlockRecord, GroupKey, ObjectId, ObjectRecord, SplitTraces, Tombstones, TraceIndexRecord};
+use super::{
+    ANNOUNCED_MAX, BlockRecord, GroupKey, IndexKind, IndexRecord, ObjectId, ObjectRecord, SplitTraces, Tombstones,
+};
 
 /// Encoded size of a block's and its object's records, without lists.
 const RECORD_BYTES: usize = 400;
@@ -44,7 +46,7 @@ pub struct TenantBlocks {
     pub(super) blocks: Map<BlockId, Arc<BlockRecord>>,
     /// The same blocks by [`end_key`].
     by_end: Map<(u64, BlockId), Arc<BlockRecord>>,
-    pub(super) indexes: Map<ObjectId, Arc<TraceIndexRecord>>,
+    pub(super) indexes: Map<ObjectId, Arc<IndexRecord>>,
 }
 
 /// An unreferenced object that may be deleted after its grace period.
@@ -136,37 +138,31 @@ impl CatalogView {
     }
 
     /// The merged trace-id indexes of a tenant, oldest id first.
-    pub fn trace_indexes_of<'a>(
-        &'a self,
-        tenant: &TenantId,
-    ) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
+    pub fn trace_indexes_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<IndexRecord>> + use<'a> {
         self.indexes_of(tenant)
-            .filter(|index| !index.has_words() && !index.is_rollup() && !index.lists_long_traces())
+            .filter(|index| matches!(index.kind, IndexKind::TraceIds { .. }))
     }
 
     /// The word indexes of a tenant, oldest id first.
-    pub fn word_indexes_of<'a>(
-        &'a self,
-        tenant: &TenantId,
-    ) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
-        self.indexes_of(tenant).filter(|index| index.has_words())
+    pub fn word_indexes_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<IndexRecord>> + use<'a> {
+        self.indexes_of(tenant)
+            .filter(|index| matches!(index.kind, IndexKind::Words { .. }))
     }
 
     /// The rollups of a tenant, oldest id first.
-    pub fn rollups_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
-        self.indexes_of(tenant).filter(|index| index.is_rollup())
+    pub fn rollups_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<IndexRecord>> + use<'a> {
+        self.indexes_of(tenant)
+            .filter(|index| matches!(index.kind, IndexKind::Rollup { .. }))
     }
 
     /// A tenant's lists of long traces, oldest id first.
-    pub fn long_traces_of<'a>(
-        &'a self,
-        tenant: &TenantId,
-    ) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
-        self.indexes_of(tenant).filter(|index| index.lists_long_traces())
+    pub fn long_traces_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<IndexRecord>> + use<'a> {
+        self.indexes_of(tenant)
+            .filter(|index| matches!(index.kind, IndexKind::LongTraces { .. }))
     }
 
     /// The indexes of all kinds.
-    pub fn indexes_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
+    pub fn indexes_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<IndexRecord>> + use<'a> {
         let blocks = self.tenants.get(tenant);
         blocks.into_iter().flat_map(|blocks| blocks.indexes.values())
     }
@@ -366,7 +362,7 @@ impl CatalogView {
     }
 
     /// Adds a trace-id index; its tenant must have blocks.
-    pub(super) fn add_index(&mut self, index: TraceIndexRecord) {
+    pub(super) fn add_index(&mut self, index: IndexRecord) {
         let id = index.object.id;
         self.announced.remove_mut(&id);
         self.index_tenants.insert_mut(id, index.tenant.clone());
@@ -421,7 +417,7 @@ impl CatalogView {
     }
 
     /// Turns a trace-id index of this catalog into a pending deletion.
-    pub(super) fn remove_index(&mut self, index: &TraceIndexRecord, not_before_unix_nanos: u64) {
+    pub(super) fn remove_index(&mut self, index: &IndexRecord, not_before_unix_nanos: u64) {
         self.index_tenants.remove_mut(&index.object.id);
         self.tenant_mut(&index.tenant).indexes.remove_mut(&index.object.id);
         self.schedule_deletion(Arc::new(index.object.clone()), not_before_unix_nanos);

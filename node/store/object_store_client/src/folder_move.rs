@@ -39,7 +39,7 @@ const OBJECTS_AT_ONCE: usize = 4;
 
 /// The totals of one pass.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Copied {
+pub struct CopyTotals {
     pub objects: u64,
     pub bytes: u64,
 }
@@ -62,7 +62,7 @@ impl<'a> FolderMove<'a> {
     ///
     /// Errors: the folder is no store, the prefix is in use, or a request fails.
     #[boxed::future]
-    pub async fn copy(&self) -> Result<Copied> {
+    pub async fn copy(&self) -> Result<CopyTotals> {
         let owner = self.owner()?;
         let owner = owner.with_context(|| format!("storage.move_from: {} has no {OWNER}", self.folder.display()))?;
         Ok(self.copy_for(&owner).await?.0)
@@ -151,7 +151,7 @@ impl<'a> FolderMove<'a> {
     }
 
     /// Also returns the keys that only the bucket has.
-    async fn copy_for(&self, owner: &[u8]) -> Result<(Copied, Vec<Path>)> {
+    async fn copy_for(&self, owner: &[u8]) -> Result<(CopyTotals, Vec<Path>)> {
         if self.read(MARKER).await?.is_none() {
             self.ensure_vacant().await?;
         }
@@ -172,15 +172,15 @@ impl<'a> FolderMove<'a> {
                 .with_context(|| format!("cannot copy {key}"))
                 .map(|is_copied| is_copied.then_some(size))
         });
-        let add = |sum: Copied, size: Option<u64>| {
-            std::future::ready(Ok(Copied {
+        let add = |sum: CopyTotals, size: Option<u64>| {
+            std::future::ready(Ok(CopyTotals {
                 objects: sum.objects + u64::from(size.is_some()),
                 bytes: sum.bytes + size.unwrap_or(0),
             }))
         };
         let copied = copies
             .buffer_unordered(OBJECTS_AT_ONCE)
-            .try_fold(Copied::default(), add);
+            .try_fold(CopyTotals::default(), add);
         Ok((copied.await?, present.into_keys().collect()))
     }
 
@@ -274,7 +274,7 @@ mod tests {
         let (folder, bucket) = (folder_with(&files), Arc::new(InMemory::new()));
         let moving = FolderMove::new(folder.path(), bucket.clone(), "p".into());
         assert_eq!(moving.copy().await.unwrap().bytes, large.len() as u64 + 1);
-        assert_eq!(moving.copy().await.unwrap(), Copied::default());
+        assert_eq!(moving.copy().await.unwrap(), CopyTotals::default());
         std::fs::rename(folder.path().join("l0/0/a"), folder.path().join("blocks/c")).unwrap();
         for _ in 0..2 {
             moving.finish().await.unwrap();

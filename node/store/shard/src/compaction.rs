@@ -1,10 +1,10 @@
 //! Compaction: merges small blocks into large ones, so that a query opens few of them.
 //!
-//! [`due`] picks the inputs: pure, from the catalog alone. The ring's leader claims and commits, and any node merges
+//! [`due`] picks the inputs: pure, from the catalog alone. The ring's leader reserves and commits, and any node merges
 //! ([`crate::jobs`]):
 //!
 //! ```text
-//! Compactor   plan ─► claim ─┐                                                          ┌► Replace{inputs, result}
+//! Compactor   plan ─► reserve ─┐                                                        ┌► Replace{inputs, result}
 //! Merger                     └► open ─► split traces ─► merge into files ─► Announce, upload
 //! ```
 //!
@@ -25,12 +25,12 @@
 mod backoff;
 mod batching;
 mod compactor;
-pub mod hash_cell;
+pub mod hash_partition;
 mod merger;
 mod picker;
 mod splits;
 
-pub use self::compactor::{Claim, Compactor, CompactorOptions, Outcome};
+pub use self::compactor::{Compactor, CompactorOptions, MergeReservation, Outcome};
 pub use self::merger::{Merger, Rewrite, ServicePredicate, TracePredicate};
 pub use self::picker::{BLOCK_SPANS_MAX, Job, Rules, Window, due};
 

@@ -36,7 +36,7 @@ pub use self::threads::JobThreads;
 pub use self::worker::Worker;
 pub use crate::error::JobFailure;
 use crate::error::Result;
-use crate::store::transfer::Mended;
+use crate::store::transfer::MendOutcome;
 
 /// A lease ends this long after its last renewal.
 pub const LEASE: Duration = Duration::from_secs(15);
@@ -117,7 +117,7 @@ pub enum JobOutput {
     /// early when it reaches [`TRACES_MAX`].
     Held(Vec<Result<Vec<TraceId>, String>>),
     /// For each object of a repair, in order.
-    Repaired(Vec<Mended>),
+    Repaired(Vec<MendOutcome>),
 }
 
 impl JobOutput {

@@ -18,7 +18,7 @@ use settings::{LimitSettings, RetentionSettings};
 pub use self::forecast::history;
 use self::forecast::{Growth, holds};
 use crate::cataloging::inventory::Inventory;
-use crate::deletion::retention::budget::{Plan, Verdict};
+use crate::deletion::retention::budget::{BudgetEffect, Plan};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 const HOUR_SECONDS: f64 = 3_600.0;
@@ -28,7 +28,7 @@ const DAY_SECONDS: f64 = 86_400.0;
 pub fn report(inventory: &Inventory, limits: &LimitSettings, settings: &RetentionSettings, now_nanos: u64) -> Report {
     let plan = Plan::new(inventory, limits, settings.interval.duration(), now_nanos);
     let may_wait = settings.large_drop_wait.duration() > Duration::ZERO;
-    let budget = |verdict: &Verdict, holds: Option<f64>| Budget {
+    let budget = |verdict: &BudgetEffect, holds: Option<f64>| Budget {
         max_bytes: verdict.max_bytes,
         // A young store that will outgrow its budget within an hour says so before it does.
         state: match verdict.excess.is_empty() && holds.is_some_and(|seconds| seconds < HOUR_SECONDS) {

@@ -55,7 +55,7 @@ pub use error::{ErrorKind, WalError};
 pub use metrics::WalMetrics;
 pub use options::{WalOptions, WriterMode};
 pub use real_vfs::RealVfs;
-pub use record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, Salvaged, Space};
+pub use record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, SalvagedEntries, Space};
 pub use recovery::{Damage, LostPromise, Recovery, TornTail};
 pub use scrub::{DamagedPosition, Scrub, ScrubStep};
 pub use sim_vfs::SimVfs;

@@ -10,7 +10,7 @@ use crate::WalError;
 use crate::format::{Position, RECORD_HEADER_BYTES, RecordHeader, crc};
 use crate::group::Slot;
 use crate::log::Log;
-use crate::record::{EntryRecord, GroupKey, Salvaged};
+use crate::record::{EntryRecord, GroupKey, SalvagedEntries};
 use crate::state::State;
 use crate::vfs::VfsFile;
 
@@ -98,8 +98,8 @@ impl Log {
     }
 
     /// Reads intact entries from `from` on, see [`crate::Wal::salvage`].
-    pub(crate) fn salvage(&self, group: GroupKey, from: u64, bytes_max: usize) -> Salvaged {
-        let mut salvaged = Salvaged::default();
+    pub(crate) fn salvage(&self, group: GroupKey, from: u64, bytes_max: usize) -> SalvagedEntries {
+        let mut salvaged = SalvagedEntries::default();
         let mut next = from;
         let mut bytes = 0;
         while bytes < bytes_max || salvaged.entries.is_empty() {

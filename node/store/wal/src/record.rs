@@ -54,7 +54,7 @@ pub struct GroupState {
 
 /// The intact entries of a possibly damaged group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Salvaged {
+pub struct SalvagedEntries {
     /// The intact entries, in order; there may be gaps between them.
     pub entries: Vec<EntryRecord>,
     /// The last entry that was examined; `None` if none was left.

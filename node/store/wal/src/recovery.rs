@@ -28,7 +28,7 @@ use crate::pool::{
 };
 use crate::record::GroupKey;
 use crate::replay::Replay;
-use crate::scan::{Found, Scanned, Scanner};
+use crate::scan::{ScannedRecord, Scanner, SegmentItem};
 use crate::state::{CacheQueue, Segment, State};
 use crate::vfs::{Vfs, VfsFile};
 
@@ -473,9 +473,9 @@ impl<'a> Rebuild<'a> {
         let until = end.unwrap_or(capacity).min(capacity);
         for found in self.scanner(file, sequence, until).scan()? {
             match found {
-                Found::Record(record) => self.replay.record(record),
-                Found::Hole { from, to } if end.is_none() && to == until => return Ok(from),
-                Found::Hole { from, .. } => self.hole(Some(sequence), from, Some(&file.path)),
+                SegmentItem::Record(record) => self.replay.record(record),
+                SegmentItem::Hole { from, to } if end.is_none() && to == until => return Ok(from),
+                SegmentItem::Hole { from, .. } => self.hole(Some(sequence), from, Some(&file.path)),
             }
         }
         Ok(until)
@@ -493,15 +493,15 @@ impl<'a> Rebuild<'a> {
         let mut kept = 0;
         for found in &found {
             match found {
-                Found::Record(record) => {
+                SegmentItem::Record(record) => {
                     if record.offset >= mark && scanner.payload(&record.header, record.offset)?.is_none() {
                         break;
                     }
                     end = record.end();
                     self.replay.record(record.clone());
                 }
-                Found::Hole { from, .. } if *from >= mark => break,
-                Found::Hole { from, to } => {
+                SegmentItem::Hole { from, .. } if *from >= mark => break,
+                SegmentItem::Hole { from, to } => {
                     self.hole(Some(sequence), *from, Some(&file.path));
                     if *to > mark {
                         end = mark;
@@ -512,7 +512,12 @@ impl<'a> Rebuild<'a> {
             kept += 1;
         }
         // Intact-looking records after the end would become valid again once new records reach up to them.
-        let stale_end = found.iter().skip(kept).filter_map(as_record).map(Scanned::end).max();
+        let stale_end = found
+            .iter()
+            .skip(kept)
+            .filter_map(as_record)
+            .map(ScannedRecord::end)
+            .max();
         if let Some(stale_end) = stale_end {
             self.recovery.torn_tail = Some(TornTail {
                 segment: sequence,
@@ -531,15 +536,15 @@ impl<'a> Rebuild<'a> {
     }
 }
 
-fn as_record(found: &Found) -> Option<&Scanned> {
+fn as_record(found: &SegmentItem) -> Option<&ScannedRecord> {
     match found {
-        Found::Record(record) => Some(record),
-        Found::Hole { .. } => None,
+        SegmentItem::Record(record) => Some(record),
+        SegmentItem::Hole { .. } => None,
     }
 }
 
 /// The position up to which the last segment was durable. Its header alone proves that for all earlier segments.
-fn highest_mark(found: &[Found], sequence: u64) -> u32 {
+fn highest_mark(found: &[SegmentItem], sequence: u64) -> u32 {
     let marks = found.iter().filter_map(as_record).map(|record| record.header.mark);
     let marks = marks.filter(|mark| mark.segment == sequence).map(|mark| mark.offset);
     marks.max().unwrap_or(0).max(SEGMENT_HEADER_BYTES)

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::format::{FLAG_ALL, FLAG_MOVED, Kind, Position};
 use crate::group::{Group, Slot, StateRecord};
 use crate::record::{GroupKey, PurgeMark};
-use crate::scan::Scanned;
+use crate::scan::ScannedRecord;
 
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
@@ -47,8 +47,8 @@ impl Replay {
         }
     }
 
-    pub(crate) fn record(&mut self, record: Scanned) {
-        let Scanned {
+    pub(crate) fn record(&mut self, record: ScannedRecord) {
+        let ScannedRecord {
             header,
             offset,
             payload,

@@ -19,14 +19,14 @@ const SEARCH_BYTES: usize = 1 << 20;
 
 /// A record with an intact header.
 #[derive(Debug, Clone)]
-pub(crate) struct Scanned {
+pub(crate) struct ScannedRecord {
     pub(crate) header: RecordHeader,
     pub(crate) offset: u32,
     /// Payload of a state record; `None` if it is bad, and for other kinds.
     pub(crate) payload: Option<Bytes>,
 }
 
-impl Scanned {
+impl ScannedRecord {
     pub(crate) fn end(&self) -> u32 {
         self.offset + self.header.size() as u32
     }
@@ -34,8 +34,8 @@ impl Scanned {
 
 /// A segment's records and holes, in order, without overlap.
 #[derive(Debug, Clone)]
-pub(crate) enum Found {
-    Record(Scanned),
+pub(crate) enum SegmentItem {
+    Record(ScannedRecord),
     /// No record starts in `from..to`.
     Hole {
         from: u32,
@@ -53,7 +53,7 @@ pub(crate) struct Scanner<'a> {
 
 impl Scanner<'_> {
     /// Lists records and holes up to `until`.
-    pub(crate) fn scan(&self) -> io::Result<Vec<Found>> {
+    pub(crate) fn scan(&self) -> io::Result<Vec<SegmentItem>> {
         let mut found = Vec::new();
         let mut window = Window::default();
         let mut at = SEGMENT_HEADER_BYTES;
@@ -70,16 +70,16 @@ impl Scanner<'_> {
                 } else {
                     None
                 };
-                let record = Scanned {
+                let record = ScannedRecord {
                     header,
                     offset: at,
                     payload,
                 };
                 at = record.end();
-                found.push(Found::Record(record));
+                found.push(SegmentItem::Record(record));
             } else {
                 let next = self.search(at + RECORD_ALIGN as u32)?;
-                found.push(Found::Hole { from: at, to: next });
+                found.push(SegmentItem::Hole { from: at, to: next });
                 at = next;
             }
         }

@@ -13,7 +13,7 @@ use crate::WalError;
 use crate::log::Log;
 use crate::metrics::WalMetrics;
 use crate::options::{WalOptions, WriterMode};
-use crate::record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, Salvaged, Space};
+use crate::record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, SalvagedEntries, Space};
 use crate::recovery::{Recovery, clear_leftovers, open_dir};
 use crate::scrub::{Scrub, ScrubStep};
 use crate::space::{Level, Limits, Usage};
@@ -173,7 +173,7 @@ impl Wal {
     /// Reads intact entries from entry `from` on, up to `bytes_max` of payload but at least one entry, also of a group
     /// that lost its promise and past its gaps. Each entry is one that was appended, but some may have been truncated
     /// since. For disaster recovery.
-    pub fn salvage(&self, group: GroupKey, from: u64, bytes_max: usize) -> Salvaged {
+    pub fn salvage(&self, group: GroupKey, from: u64, bytes_max: usize) -> SalvagedEntries {
         self.log.salvage(group, from, bytes_max)
     }
 

@@ -74,7 +74,7 @@ struct PendingCount {
 
 /// Counts of requests and answers by outcome.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Tally {
+pub(crate) struct RequestOutcomes {
     pub(crate) sent: u64,
     pub(crate) acknowledged: u64,
     pub(crate) retries: u64,
@@ -105,7 +105,7 @@ pub(crate) struct Clients {
     pub(crate) erased: BTreeSet<Trace>,
     /// Whether no batch can have been stored twice; summaries would count both copies.
     pub(crate) deduplicates_retries: bool,
-    pub(crate) tally: Tally,
+    pub(crate) tally: RequestOutcomes,
     /// New batches per thousand ticks.
     pub(crate) rate_per_mille: u64,
     /// When the last batch was acknowledged.
@@ -137,7 +137,7 @@ impl Clients {
             may_be_removed: BTreeSet::new(),
             erased: BTreeSet::new(),
             deduplicates_retries: false,
-            tally: Tally::default(),
+            tally: RequestOutcomes::default(),
             rate_per_mille: 0,
             last_stored: 0,
             last_refusal: String::new(),
@@ -465,7 +465,7 @@ impl Clients {
             *of_batch.entry(*batch).or_default() += 1;
         }
         self.world.count(b'a', place as u64, found.len() as u64);
-        if !answer.stats.missing.is_empty() || answer.is_cut {
+        if !answer.stats.missing.is_empty() || answer.is_truncated {
             self.tally.partial_answers += 1;
             if pending.must_be_complete {
                 self.world.record_violation(format!(

@@ -27,7 +27,7 @@ use shard::store::Store;
 use wal::sim_vfs::Crash;
 
 use crate::bucket::Bucket;
-use crate::client::{Clients, Tally};
+use crate::client::{Clients, RequestOutcomes};
 use crate::machine::{Environment, Machine, Request, address_of};
 use crate::net::Net;
 use crate::scanners::Scanners;
@@ -53,7 +53,7 @@ pub(crate) struct Outcome {
     /// Must be equal in every run of the seed.
     pub(crate) fingerprint: (u64, u64),
     pub(crate) simulated_millis: u64,
-    pub(crate) tally: Tally,
+    pub(crate) tally: RequestOutcomes,
 }
 
 impl std::fmt::Display for Outcome {
@@ -111,7 +111,7 @@ pub(crate) enum Parts {
 pub(crate) fn run(seed: u64, world: &Arc<World>, parts: Parts) -> anyhow::Result<Outcome> {
     let tally = match parts {
         Parts::All => run_cluster(seed, Arc::clone(world))?,
-        Parts::Ownership => Tally::default(),
+        Parts::Ownership => RequestOutcomes::default(),
     };
     if world.verdict().is_none() && (parts == Parts::Ownership || ignores_conditions(seed)) {
         crate::ownership::run(seed, world)?;
@@ -131,7 +131,7 @@ fn ignores_conditions(seed: u64) -> bool {
     seed % 3 == 1
 }
 
-fn run_cluster(seed: u64, world: Arc<World>) -> anyhow::Result<Tally> {
+fn run_cluster(seed: u64, world: Arc<World>) -> anyhow::Result<RequestOutcomes> {
     let scenario = Scenario::draw(seed);
     let net = Net::new(Arc::clone(&world), seed);
     let bucket = Bucket::new(Arc::clone(&world), seed);
@@ -162,7 +162,7 @@ fn run_cluster(seed: u64, world: Arc<World>) -> anyhow::Result<Tally> {
     world.note("scenario", &format!("{:?}", run.scenario));
     seeded_bugs::former_release::set(seed.is_multiple_of(UPGRADED_SEEDS));
     run.execute()?;
-    Ok(Tally {
+    Ok(RequestOutcomes {
         row_groups_on_scanners: run.scanners.row_groups,
         ..run.clients.tally
     })

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::inventory::{Foreign, Inventory};
+use super::inventory::{ForeignDatasource, Inventory};
 use super::{Datasource, Way, naming, uid};
 use crate::cluster::Cluster;
 
@@ -72,10 +72,10 @@ struct Resolver<'a> {
     owner: String,
     default_uid: String,
     is_file: bool,
-    others_by_uid: BTreeMap<&'a str, &'a Foreign>,
+    others_by_uid: BTreeMap<&'a str, &'a ForeignDatasource>,
     /// By the name in lower case, because Grafana's database may ignore case.
-    others_by_name: BTreeMap<String, Vec<&'a Foreign>>,
-    defaults: Vec<&'a Foreign>,
+    others_by_name: BTreeMap<String, Vec<&'a ForeignDatasource>>,
+    defaults: Vec<&'a ForeignDatasource>,
     written_by_uid: BTreeMap<&'a str, &'a Entry>,
     written_by_name: BTreeMap<&'a str, &'a Entry>,
     removed_by_name: BTreeMap<&'a str, &'a Removal>,
@@ -131,17 +131,17 @@ impl<'a> Resolver<'a> {
     }
 
     /// Whether another's claim to a field counts. `is_ours`: we have written that field too.
-    fn prevails(&self, other: &Foreign, is_ours: bool) -> bool {
+    fn prevails(&self, other: &ForeignDatasource, is_ours: bool) -> bool {
         !is_ours || other.owner.as_ref().is_none_or(|owner| *owner < self.owner)
     }
 
-    fn uid_holder(&self, uid: &str) -> Option<&Foreign> {
+    fn uid_holder(&self, uid: &str) -> Option<&ForeignDatasource> {
         let other = self.others_by_uid.get(uid).copied();
         other.filter(|other| self.prevails(other, self.written_by_uid.contains_key(uid)))
     }
 
     /// A name that we have written works beside one in another letter case.
-    fn name_holder(&self, name: &str) -> Option<&Foreign> {
+    fn name_holder(&self, name: &str) -> Option<&ForeignDatasource> {
         let is_ours = self.written_by_name.contains_key(name);
         let mut others = self.others_by_name.get(&name.to_lowercase())?.iter().copied();
         others.find(|other| (!is_ours || other.name == name) && self.prevails(other, is_ours))

@@ -21,7 +21,7 @@ const UID_BYTES_MAX: usize = 40;
 
 /// A data source that is not this cluster's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Foreign {
+pub struct ForeignDatasource {
     pub name: String,
     /// `None` if it comes from Grafana's environment.
     pub uid: Option<String>,
@@ -43,7 +43,7 @@ pub struct TraceLink {
     pub name: String,
 }
 
-impl Foreign {
+impl ForeignDatasource {
     /// Reads the fields that a provisioning file, a GrafanaDatasource and Grafana's API have in common.
     pub fn of(fields: &Value) -> Self {
         let lists = ["derivedFields", "exemplarTraceIdDestinations"].map(|key| fields["jsonData"][key].as_array());
@@ -123,7 +123,7 @@ pub struct LabelledObject {
     pub namespace: String,
     pub label_value: String,
     pub is_secret: bool,
-    pub sources: Vec<Foreign>,
+    pub sources: Vec<ForeignDatasource>,
 }
 
 /// The data sources in the ConfigMaps that a pod of Grafana mounts itself.
@@ -131,7 +131,7 @@ pub struct LabelledObject {
 pub struct MountedFiles {
     pub namespace: String,
     pub pod: String,
-    pub sources: Vec<Foreign>,
+    pub sources: Vec<ForeignDatasource>,
 }
 
 /// A Grafana resource of grafana-operator.
@@ -192,7 +192,7 @@ impl Scope {
 #[derive(Debug, Clone, PartialEq)]
 pub struct ForeignResource {
     pub scope: Scope,
-    pub source: Foreign,
+    pub source: ForeignDatasource,
 }
 
 /// Everything that was observed about data sources.
@@ -230,7 +230,7 @@ pub enum Coverage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inventory {
     pub coverage: Coverage,
-    pub others: Vec<Foreign>,
+    pub others: Vec<ForeignDatasource>,
     /// This cluster's own.
     pub history: History,
 }
@@ -249,7 +249,7 @@ impl Inventory {
     }
 
     /// The data sources of one type. Several Grafanas, or several files, may have the same one.
-    pub(crate) fn candidates(&self, kind: &str) -> Vec<&Foreign> {
+    pub(crate) fn candidates(&self, kind: &str) -> Vec<&ForeignDatasource> {
         let mut found = Vec::from_iter(self.others.iter().filter(|other| other.kind == kind));
         found.sort_by_key(|other| (&other.uid, &other.name));
         found.dedup_by(|one, other| one.uid == other.uid && (one.uid.is_some() || one.name == other.name));
@@ -264,7 +264,7 @@ impl Inventory {
         }
     }
 
-    pub(crate) fn find(&self, uid: &str) -> Option<&Foreign> {
+    pub(crate) fn find(&self, uid: &str) -> Option<&ForeignDatasource> {
         self.others.iter().find(|other| other.uid.as_deref() == Some(uid))
     }
 }
@@ -279,7 +279,7 @@ mod tests {
     fn a_file_gives_the_uids_that_grafana_will_use() {
         let file = "datasources: [{name: Loki, type: loki, url: 'http://user:secret@loki:3100'}, {name: a, uid: 12, isDefault: 'true'}, \
                     {name: b, uid: $UID}, {name: c, orgId: 2}, null]";
-        let found = Foreign::in_file(file);
+        let found = ForeignDatasource::in_file(file);
         let uids = Vec::from_iter(found.iter().map(|source| source.uid.as_deref()));
         assert_eq!(uids, [Some("P8E80F9AEF21F6940"), Some("12"), None]);
         assert!(found[1].is_default && !format!("{found:?}").contains("secret"));
@@ -290,7 +290,7 @@ mod tests {
         fn any_file_gives_only_valid_uids(name in ".{0,60}", uid in ".{0,50}", rest in "[-\\[\\]{}:,&*!a \n'\"]{0,40}") {
             let entry = serde_json::json!({"name": name, "uid": uid});
             for file in [format!("datasources: [{entry}]"), format!("datasources:{rest}"), rest] {
-                for source in Foreign::in_file(&file) {
+                for source in ForeignDatasource::in_file(&file) {
                     prop_assert!(source.uid.as_deref().is_none_or(is_uid));
                 }
             }

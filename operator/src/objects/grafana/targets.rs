@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crds::cluster::observability::When;
 
 use super::conflicts::{self, History, Placement};
-use super::inventory::{Coverage, Foreign, Instance, Inventory};
+use super::inventory::{Coverage, ForeignDatasource, Instance, Inventory};
 use super::{Datasource, datasources, operator};
 use crate::cluster::Cluster;
 use crate::objects::sidecar::Sidecar;
@@ -143,7 +143,7 @@ fn of_sidecars(given: &ObjectInputs, namespace: Option<&str>, readers: &[&Sideca
 }
 
 /// The data sources that these sidecars collect, that their pods mount, and that these instances import.
-fn declared(given: &ObjectInputs, sidecars: &[&Sidecar], instances: &[&Instance]) -> Vec<Foreign> {
+fn declared(given: &ObjectInputs, sidecars: &[&Sidecar], instances: &[&Instance]) -> Vec<ForeignDatasource> {
     let grafanas = &given.grafanas;
     let labelled = grafanas.labelled.iter();
     let collected = labelled.filter(|object| sidecars.iter().any(|sidecar| sidecar.collects(object)));

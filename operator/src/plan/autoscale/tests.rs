@@ -11,11 +11,11 @@ use crate::admin::{
     Member, NodeStatus, RaftId, RingView, Shards, Signals, StorageProblem, StorageView, standalone_like,
 };
 use crate::cluster::{Cluster, Environment, Lookups};
-use crate::observe::state::{Observed, ObservedSet, SavedState};
+use crate::observe::state::{ObservedCluster, ObservedSet, SavedState};
 use crate::plan::Hashes;
 use crate::validate::validate;
 
-fn decide(cluster: &Cluster, observed: &Observed) -> Option<Scaling> {
+fn decide(cluster: &Cluster, observed: &ObservedCluster) -> Option<ScalingDecision> {
     ClusterView::new(cluster, observed, &Hashes::new()).scaling
 }
 
@@ -47,7 +47,7 @@ struct Scenario {
     /// Further pods are refused.
     quota: u32,
     /// Changes what the operator observes.
-    fault: fn(&mut Observed),
+    fault: fn(&mut ObservedCluster),
     scaling: Option<AutoscalingStatus>,
     limit: Option<&'static str>,
     now: Timestamp,
@@ -75,7 +75,7 @@ impl Scenario {
     fn run(&mut self, load: impl Fn(u32) -> u64, minutes: u32) {
         for step in 0..minutes * 4 {
             self.now += SignedDuration::from_secs(15);
-            let Scaling { status, limit } = decide(&self.cluster, &self.observed(load(step), 0)).unwrap();
+            let ScalingDecision { status, limit } = decide(&self.cluster, &self.observed(load(step), 0)).unwrap();
             let pods = u32::try_from(status.desired_replicas).unwrap();
             if pods != self.pods {
                 self.changes.push(status.desired_replicas);
@@ -89,7 +89,7 @@ impl Scenario {
         self.scaling.as_ref().unwrap().reason.as_deref().unwrap()
     }
 
-    fn observed(&self, load: u64, refused: u64) -> Observed {
+    fn observed(&self, load: u64, refused: u64) -> ObservedCluster {
         let nodes = self.pods.min(self.quota);
         let member = |index: u32| Member {
             raft_id: RaftId(index.into()),
@@ -120,7 +120,7 @@ impl Scenario {
             is_terminating: false,
             refusal: Some("no room".to_owned()),
         };
-        let mut observed = Observed {
+        let mut observed = ObservedCluster {
             now: self.now,
             saved: SavedState {
                 groups: [("node".to_owned(), self.pods)].into(),
@@ -129,7 +129,7 @@ impl Scenario {
             },
             sets: [("main-node".to_owned(), set)].into(),
             nodes: (0..nodes).map(member).map(status).collect(),
-            ..Observed::default()
+            ..ObservedCluster::default()
         };
         observed.nodes.get_mut("main-node-0").unwrap().view = Some(RingView {
             leader: Some(RaftId(0)),
@@ -292,7 +292,7 @@ fn refused_spans_count_at_once_and_bounds_hold() {
 
 #[test]
 fn missing_or_stale_signals_never_scale_down() {
-    let faults: [fn(&mut Observed); 3] = [
+    let faults: [fn(&mut ObservedCluster); 3] = [
         |observed| drop(observed.nodes.remove("main-node-5")),
         |observed| observed.nodes.clear(),
         |observed| {

@@ -14,7 +14,7 @@ use crate::cluster::Problem;
 use crate::cluster::tenants::{self, Candidate};
 use crate::observe;
 use crate::observe::prefix_conflict::conflicting_cluster;
-use crate::preview::deletion::{self, Deleted};
+use crate::preview::deletion::{self, DeletedObject};
 use crate::preview::{Effect, Finding, Preview, Resources, preview, references};
 
 /// The preview of each cluster that the files name or affect, by `namespace/name`.
@@ -94,8 +94,8 @@ async fn of_cluster(
         (Some(current), None) => {
             let observed = Box::pin(observe::for_preview(client, &current.cluster)).await?;
             let deleted = match change.deleted.contains(&Id::of_namespace(&id.namespace)) {
-                true => Deleted::Namespace,
-                false => Deleted::Resource,
+                true => DeletedObject::Namespace,
+                false => DeletedObject::Resource,
             };
             return Ok(Some(deletion::of_cluster(&current.cluster, deleted, &observed)));
         }

@@ -4,16 +4,16 @@ use crds::ConditionType;
 use crds::cluster::security::TlsMode;
 
 use super::Conditions;
-use crate::apply::Applied;
+use crate::apply::AppliedState;
 use crate::cluster::Cluster;
 use crate::objects::{DiscoveredKinds, tls_secret};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 pub(super) fn certificates_condition(
     conditions: &mut Conditions<'_>,
     cluster: &Cluster,
-    observed: &Observed,
-    applied: &Applied<'_>,
+    observed: &ObservedCluster,
+    applied: &AppliedState<'_>,
 ) {
     if let Some((is_ready, reason, message)) = evaluate(cluster, observed, applied) {
         conditions.set(ConditionType::CertificatesReady, is_ready, reason, message);
@@ -23,8 +23,8 @@ pub(super) fn certificates_condition(
 /// Status, reason and message of the condition; `None` if the nodes need no certificate.
 pub(super) fn evaluate(
     cluster: &Cluster,
-    observed: &Observed,
-    applied: &Applied<'_>,
+    observed: &ObservedCluster,
+    applied: &AppliedState<'_>,
 ) -> Option<(bool, &'static str, String)> {
     if !cluster.has_certificates() {
         return None;

@@ -9,17 +9,17 @@ use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::{DiscoveredKinds, client_tls};
 use crate::observe::client_tls::ClientTlsState;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 /// This condition does not affect Ready: nodes serve clients in plaintext meanwhile. It is absent if neither client TLS
 /// nor access control is configured.
-pub(super) fn client_tls_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
+pub(super) fn client_tls_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &ObservedCluster) {
     if let Some((is_ready, reason, message)) = evaluate(cluster, observed) {
         conditions.set(ConditionType::ClientTlsReady, is_ready, reason, message);
     }
 }
 
-fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static str, String)> {
+fn evaluate(cluster: &Cluster, observed: &ObservedCluster) -> Option<(bool, &'static str, String)> {
     let mode = cluster.spec.client_tls.mode;
     if mode == ClientTlsMode::Disabled {
         let has_tokens = cluster.spec.auth.access_mode() != AccessMode::Open;

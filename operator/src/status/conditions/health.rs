@@ -6,7 +6,7 @@ use crds::cluster::status::OperationKind;
 
 use super::storage::{NOT_CHECKED, fenced, storage_condition};
 use super::{Conditions, UNSEEN, certificates, objects, writes};
-use crate::apply::Applied;
+use crate::apply::AppliedState;
 use crate::observe::state::ObservedClaim;
 use crate::ownership;
 use crate::plan::{ClusterView, Decision, Stall, resize};
@@ -33,7 +33,7 @@ pub(super) struct Health<'a> {
 }
 
 impl<'a> Health<'a> {
-    pub(super) fn new(view: &'a ClusterView<'a>, decision: &'a Decision, applied: &Applied<'_>) -> Self {
+    pub(super) fn new(view: &'a ClusterView<'a>, decision: &'a Decision, applied: &AppliedState<'_>) -> Self {
         let slots = || view.slots().iter();
         let ready_pods = slots().filter(|slot| view.is_pod_ready(&slot.pod)).count();
         let has_all_shards = view.cluster.is_single || view.ring().is_some_and(|ring| ring.shards.unavailable == 0);

@@ -6,7 +6,7 @@ use crds::ConditionType;
 use kube::ResourceExt as _;
 
 use super::Conditions;
-use crate::apply::Applied;
+use crate::apply::AppliedState;
 use crate::apply::datasources::verdict;
 use crate::cluster::Cluster;
 use crate::objects::delivery::Delivery;
@@ -15,7 +15,7 @@ use crate::objects::{DiscoveredKinds, Objects};
 use crate::plan::Stall;
 
 /// Sets whether Grafana has its data sources. The condition is absent if no Grafana was discovered or configured.
-pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
+pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &AppliedState<'_>) {
     let Some(objects) = applied.objects() else {
         return conditions.keep(ConditionType::GrafanaReady);
     };
@@ -38,7 +38,7 @@ pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Appli
 }
 
 /// Sets whether a Prometheus takes the monitors and rules. The condition is absent if there are none.
-pub(super) fn prometheus_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
+pub(super) fn prometheus_condition(conditions: &mut Conditions<'_>, applied: &AppliedState<'_>) {
     let Some(objects) = applied.objects() else {
         return conditions.keep(ConditionType::PrometheusReady);
     };
@@ -74,7 +74,7 @@ fn not_served(kind: &str) -> String {
 }
 
 /// Reports requested optional objects that were not applied: routes, an Ingress, scrape objects.
-pub(super) fn refused_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
+pub(super) fn refused_condition(conditions: &mut Conditions<'_>, applied: &AppliedState<'_>) {
     let Some(objects) = applied.objects() else {
         return conditions.keep(ConditionType::ObjectsRefused);
     };
@@ -103,7 +103,7 @@ pub(super) fn refused_template(cluster: &Cluster) -> Option<Stall> {
     })
 }
 
-pub(super) fn pod_template_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, applied: &Applied<'_>) {
+pub(super) fn pod_template_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, applied: &AppliedState<'_>) {
     if let Some(stall) = refused_template(cluster) {
         return conditions.set(ConditionType::PodTemplateIgnored, true, stall.reason, stall.message);
     }

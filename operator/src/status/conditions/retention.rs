@@ -5,10 +5,10 @@ use admin_protocol::{RetentionView, ShortenedRetention};
 use crds::ConditionType;
 
 use super::Conditions;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 
 /// Sets both conditions for one tenant or, with `None`, for the whole cluster.
-pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &Observed, tenant: Option<&str>) {
+pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &ObservedCluster, tenant: Option<&str>) {
     // Only the ring's leader reports.
     let Some(report) = observed.nodes.values().find_map(|node| node.retention.as_ref()) else {
         conditions.keep(ConditionType::RetentionShortened);

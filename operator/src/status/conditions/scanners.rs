@@ -12,7 +12,7 @@ use crate::cluster::scanners::ScannerPool;
 use crate::names;
 use crate::objects::scanners::tls_secret;
 use crate::observe::scanners::ObservedScanner;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::ownership;
 use crate::plan::ClusterView;
 
@@ -30,7 +30,7 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>)
     conditions.set(ConditionType::ScannersReady, is_ready, reason, message);
 }
 
-fn evaluate(cluster: &Cluster, pool: &ScannerPool, observed: &Observed) -> (bool, &'static str, String) {
+fn evaluate(cluster: &Cluster, pool: &ScannerPool, observed: &ObservedCluster) -> (bool, &'static str, String) {
     let scanners = &observed.scanners;
     let Some(deployment) = &scanners.deployment else {
         let name = names::scanners(&cluster.name);

@@ -2,7 +2,7 @@
 
 use crate::admin::{RESTORE_FAILED, StorageProblem, StorageView, names_prefix_owner, storage_problem_in};
 use crate::names;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::{ClusterView, Stall};
 
 /// The reason while the bucket's health is unknown; not a storage fault.
@@ -63,7 +63,10 @@ pub(super) fn fenced(view: &ClusterView<'_>) -> Option<Stall> {
 }
 
 /// Status, reason and message of `StorageReady`.
-pub(super) fn storage_condition(observed: &Observed, failure_message: Option<&str>) -> (bool, &'static str, String) {
+pub(super) fn storage_condition(
+    observed: &ObservedCluster,
+    failure_message: Option<&str>,
+) -> (bool, &'static str, String) {
     if let Some((reason, message)) = &observed.lookups.credentials_problem {
         return (false, reason, message.clone());
     }
@@ -103,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_remedy_matches_the_error_and_is_not_repeated() {
-        let message_for = |error: &str| storage_condition(&Observed::default(), Some(error)).2;
+        let message_for = |error: &str| storage_condition(&ObservedCluster::default(), Some(error)).2;
         let refused = message_for("error sending request: Connection refused");
         assert!(refused.contains("endpoint") && !refused.contains("Secret"), "{refused}");
         assert!(message_for("403 Forbidden").contains("Secret"));
@@ -114,7 +117,7 @@ mod tests {
     #[test]
     fn a_prefix_owner_error_proves_the_store_usable() {
         let error = "the prefix \"a/b\" of the object store belongs to cluster 0f, and this data directory is new";
-        let (is_usable, reason, _) = storage_condition(&Observed::default(), Some(error));
+        let (is_usable, reason, _) = storage_condition(&ObservedCluster::default(), Some(error));
         assert_eq!((is_usable, reason), (true, "Usable"));
     }
 }

@@ -3,17 +3,17 @@
 use crds::ConditionType;
 
 use super::{Conditions, UNSEEN};
-use crate::apply::Applied;
+use crate::apply::AppliedState;
 use crate::cluster::Cluster;
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::growth::{self, ClaimGrowth, Growth};
 use crate::quantity::written;
 
 pub(super) fn condition(
     conditions: &mut Conditions<'_>,
     cluster: &Cluster,
-    observed: &Observed,
-    applied: &Applied<'_>,
+    observed: &ObservedCluster,
+    applied: &AppliedState<'_>,
 ) {
     let Some(max_size) = cluster.spec.persistence.max_size.as_ref().map(|size| &size.0) else {
         return;

@@ -6,11 +6,11 @@ use crds::ConditionType;
 
 use super::Conditions;
 use crate::admin::{Refusal, RefusalReason};
-use crate::observe::state::Observed;
+use crate::observe::state::ObservedCluster;
 use crate::plan::ClusterView;
 
 /// The gravest refusal of any node: a condition's reason and message.
-fn by_nodes(observed: &Observed) -> Option<(String, String)> {
+fn by_nodes(observed: &ObservedCluster) -> Option<(String, String)> {
     let refusals = observed
         .nodes
         .iter()
@@ -30,7 +30,7 @@ pub(super) fn outage(view: &ClusterView<'_>) -> Option<(String, String)> {
 }
 
 /// Sets the condition for one tenant or, with `None`, for the whole cluster.
-pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &Observed, tenant: Option<&str>) {
+pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &ObservedCluster, tenant: Option<&str>) {
     let of_tenant = observed.nodes.values().find_map(|node| match tenant {
         Some(tenant) => node.refused_tenants.get_key_value(tenant),
         None => node.refused_tenants.first_key_value(),

@@ -2,7 +2,7 @@
 
 use vivace_operator::admin::{Command, Drain, DrainMode, MemberState, Role};
 use vivace_operator::cluster::Cluster;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::certificates::CertificateStep;
 use vivace_operator::plan::{PlannedAction, growth};
 
@@ -30,7 +30,7 @@ impl FakeCluster {
     }
 
     /// Gives the claims the size that the operator requests.
-    pub(crate) fn grow_claims(&mut self, cluster: &Cluster, observed: &Observed) {
+    pub(crate) fn grow_claims(&mut self, cluster: &Cluster, observed: &ObservedCluster) {
         for (name, (seen, bytes)) in growth::due(cluster, observed) {
             if let Some(found) = self
                 .claims

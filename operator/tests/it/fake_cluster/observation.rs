@@ -8,7 +8,7 @@ use vivace_operator::names;
 use vivace_operator::observe::certificates::{CertificateSecrets, CertificateState};
 use vivace_operator::observe::client_tls::ClientTlsState;
 use vivace_operator::observe::room::Room;
-use vivace_operator::observe::state::{ExternalState, Observed, ObservedClaim, ObservedPod, ObservedSet};
+use vivace_operator::observe::state::{ExternalState, ObservedClaim, ObservedCluster, ObservedPod, ObservedSet};
 
 use super::{Claim, FakeCluster, incarnation};
 
@@ -30,7 +30,7 @@ impl FakeCluster {
         })
     }
 
-    pub(crate) fn observe(&self) -> Observed {
+    pub(crate) fn observe(&self) -> ObservedCluster {
         let room = self.room();
         let pods = self.pods.iter().map(|(name, pod)| {
             let is_volume_lost = self.claims.get(&names::claim(name)).is_some_and(Claim::is_gone);
@@ -106,7 +106,7 @@ impl FakeCluster {
             // A node that has not joined does not answer.
             .filter(|pod| self.is_up(pod) && self.disk_of(pod).is_some_and(|id| self.disks[&id].raft_id.is_some()))
             .map(|pod| (pod.clone(), self.status(pod)));
-        Observed {
+        ObservedCluster {
             now: self.now,
             rollouts: Vec::new(),
             is_spec_new: false,

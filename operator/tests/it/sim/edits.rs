@@ -46,7 +46,7 @@ impl Operated {
     }
 
     /// Returns whether there is work left.
-    fn reconcile(&mut self, change: impl FnOnce(&mut Observed)) -> bool {
+    fn reconcile(&mut self, change: impl FnOnce(&mut ObservedCluster)) -> bool {
         let (mut observed, began) = (self.fake.observe(), self.fake.clone_without_log());
         change(&mut observed);
         observed.lookups.smallest_volume = observed.smallest_volume();
@@ -104,7 +104,7 @@ impl Operated {
         self.fake.log.clear();
         self.settle();
         let (after, log) = (self.fake.observe(), self.fake.log.join("\n"));
-        let uid = |observed: &Observed, claim: &str| observed.claims.get(claim).map(|claim| claim.uid.clone());
+        let uid = |observed: &ObservedCluster, claim: &str| observed.claims.get(claim).map(|claim| claim.uid.clone());
         let mut happened = Preview::default();
         for (name, pod) in &before.pods {
             let (claim, is_evicted) = (

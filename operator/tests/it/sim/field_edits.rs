@@ -97,7 +97,7 @@ struct State {
 }
 
 impl State {
-    fn first(observed: &Observed) -> Self {
+    fn first(observed: &ObservedCluster) -> Self {
         let mut specs: Value = crate::test_yaml::parse(include_str!("../../../testdata/preview/installation.yaml"));
         crds::admission::apply_defaults(&SCHEMAS.cluster, &mut specs["cluster"]);
         crds::admission::apply_defaults(&SCHEMAS.tenant, &mut specs["tenant"]);
@@ -110,7 +110,7 @@ impl State {
     }
 
     /// The first random edit of the field that the operator accepts, with its description and its preview.
-    fn edited(&self, field: &Field, observed: &Observed, rng: &mut Rng) -> Option<(Self, String, Preview)> {
+    fn edited(&self, field: &Field, observed: &ObservedCluster, rng: &mut Rng) -> Option<(Self, String, Preview)> {
         let mut edits = mutations::of(field, &self.specs, &self.outcome.settings, rng).into_iter();
         edits.find_map(|(edit, specs)| {
             let resources = resources(&specs, &observed.saved)?;

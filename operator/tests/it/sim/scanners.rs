@@ -2,7 +2,7 @@
 
 use crds::cluster::scanners::{ScannerMode, Scanners};
 use jiff::SignedDuration;
-use vivace_operator::plan::scanners::{self, Stopped};
+use vivace_operator::plan::scanners::{self, PoolStopReason};
 
 use super::*;
 
@@ -128,7 +128,7 @@ fn scanners_get_a_new_version_after_the_last_node() {
     let run = settled(1);
     let (mut cluster, mut observed) = (run.desired.cluster(), run.fake.observe());
     let former = std::mem::replace(&mut cluster.version, "0.8.0".to_owned());
-    let version = |observed: &Observed| {
+    let version = |observed: &ObservedCluster| {
         let inputs = scanners::decide(&cluster, observed).unwrap().inputs;
         inputs.map(|inputs| inputs.release.version)
     };
@@ -141,7 +141,7 @@ fn scanners_get_a_new_version_after_the_last_node() {
         // A pool that is added meanwhile has no version to keep.
         let mut without_pool = observed.clone();
         without_pool.scanners.deployment = None;
-        assert_eq!(version(&without_pool), Err(Stopped::MixedVersions));
+        assert_eq!(version(&without_pool), Err(PoolStopReason::MixedVersions));
         observed.pods.get_mut(&pod).unwrap().version = Some(cluster.version.clone());
     }
     assert_eq!(version(&observed), Ok(cluster.version.clone()));

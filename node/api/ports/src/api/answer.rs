@@ -487,7 +487,7 @@ pub(crate) fn tags_v2_message(answer: &TagsAnswer, with_intrinsics: bool) -> tem
 /// The reasons why a list of names is incomplete.
 pub(super) fn partial_tags_reasons(answer: &TagsAnswer) -> Vec<Reason> {
     let more = answer
-        .is_cut
+        .is_truncated
         .then(|| Reason::limit("there are more names than fit in `limit` and query.tag_timeout"));
     answer.stats.missing.iter().cloned().chain(more).collect()
 }
@@ -593,7 +593,7 @@ fn values_json<V>(
 
 /// The reasons why a list of values is incomplete.
 pub(super) fn partial_values_reasons(answer: &ValuesAnswer) -> Vec<Reason> {
-    let more = answer.is_cut.then(|| {
+    let more = answer.is_truncated.then(|| {
         Reason::limit("there are more values than fit in `limit`, tag_values_bytes_max and query.tag_timeout")
     });
     answer.stats.missing.iter().cloned().chain(more).collect()

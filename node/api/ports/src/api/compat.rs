@@ -24,7 +24,7 @@ use crate::api::answer::{self, EncodedAnswer, compression};
 use crate::api::params::{decode, nanos, percent_decode, refuse};
 use crate::api::run::{Api, consistency};
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::grpc;
 use net::small_body::{read_message, read_posted};
 
@@ -65,7 +65,7 @@ pub(crate) async fn serve_own_port(
     api: Arc<Api>,
     system: System,
     port: &'static str,
-    request: Request<Received>,
+    request: Request<LingeringBody>,
 ) -> Response<ApiBody> {
     let runtime = api.querier.runtime();
     run_on(runtime, async move { serve(&api, system, port, request).await }).await
@@ -76,7 +76,7 @@ pub(crate) fn serve<'a>(
     api: &'a Api,
     system: System,
     port: &'static str,
-    request: Request<Received>,
+    request: Request<LingeringBody>,
 ) -> BoxFuture<'a, Response<ApiBody>> {
     Box::pin(async move {
         let started = Instant::now();
@@ -105,7 +105,12 @@ pub(crate) fn serve<'a>(
     })
 }
 
-async fn plan_call(api: &Api, port: &'static str, head: &mut request::Parts, body: Received) -> Result<Plan, ApiError> {
+async fn plan_call(
+    api: &Api,
+    port: &'static str,
+    head: &mut request::Parts,
+    body: LingeringBody,
+) -> Result<Plan, ApiError> {
     api.authorize(port, &[Role::Read], head, &body.client()).await?;
     let message = read_message(&head.headers, body).await?;
     Ok(jaeger_grpc::plan(head.uri.path(), &message, api.clock.unix_nanos())?)
@@ -116,7 +121,7 @@ async fn plan_request(
     system: System,
     port: &'static str,
     head: &mut request::Parts,
-    body: Received,
+    body: LingeringBody,
 ) -> Result<Plan, ApiError> {
     let settings = &api.settings.query;
     let path = system

@@ -35,7 +35,7 @@ use backend::api_error::{ApiError, Kind};
 use backend::querier::TraceSources;
 
 pub(crate) use self::counts::{
-    Counted, CountsParams, ErrorsParams, NamedDuration, parse_counts, parse_errors, parse_request_gauges,
+    CountedRange, CountsParams, ErrorsParams, NamedDuration, parse_counts, parse_errors, parse_request_gauges,
 };
 pub(crate) use self::incidents::parse_incidents;
 pub(crate) use compare::{Canary, CompareParams, parse_canary_metric, parse_changes, parse_compare};

@@ -28,14 +28,14 @@ use crate::api::run::{Api, consistency, previews};
 use crate::api::tempo::streaming;
 use crate::api::{compat, params};
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::client_identity::Client;
 use net::grpc;
 use net::small_body::read_message;
 use process::cpu::run_on;
 
 /// Serves one request of the query port. Probes, metrics and administration do not wait for the runtime of queries.
-pub async fn serve(api: Arc<Api>, mut request: Request<Received>) -> Response<ApiBody> {
+pub async fn serve(api: Arc<Api>, mut request: Request<LingeringBody>) -> Response<ApiBody> {
     let path = paths::without_prefix(request.uri().path(), &api.settings.query.path_prefix);
     let reads = routes::find(path).is_none_or(|(route, _)| route.roles == [Role::Read]);
     let runtime = reads.then(|| api.querier.runtime()).flatten();
@@ -49,7 +49,7 @@ pub async fn serve(api: Arc<Api>, mut request: Request<Received>) -> Response<Ap
     stream.respond(Box::pin(serving)).await
 }
 
-async fn serve_here(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+async fn serve_here(api: Arc<Api>, request: Request<LingeringBody>) -> Response<ApiBody> {
     if let Some(system) = compat::System::of(request.uri().path(), &api.settings.query) {
         return compat::serve(&api, system, "http", request).await;
     }
@@ -97,7 +97,7 @@ async fn serve_route(
     arguments: &[String],
     head: &mut request::Parts,
     long_query: Option<&str>,
-    body: Received,
+    body: LingeringBody,
 ) -> Result<Response<ApiBody>, ApiError> {
     let handler = route.handler(&head.method)?;
     let wants_gzip = compression::wants_gzip(&head.headers);
@@ -125,7 +125,7 @@ async fn serve_route(
 }
 
 /// Serves a streaming call. Its headers go out before its query runs, so its duration is recorded with its trailers.
-async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+async fn serve_grpc(api: Arc<Api>, request: Request<LingeringBody>) -> Response<ApiBody> {
     let started = Instant::now();
     let route = streaming::request::route(request.uri().path());
     let metrics = Arc::clone(&api.metrics);
@@ -143,7 +143,7 @@ async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBo
     })
 }
 
-async fn answer_call(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+async fn answer_call(api: Arc<Api>, request: Request<LingeringBody>) -> Response<ApiBody> {
     let (mut head, body) = request.into_parts();
     let message = match read_call(&api, &mut head, body).await {
         Ok(message) => message,
@@ -168,7 +168,7 @@ async fn answer_call(api: Arc<Api>, request: Request<Received>) -> Response<ApiB
 }
 
 /// Authorizes a gRPC call and reads its message, decompressed and without its prefix.
-async fn read_call(api: &Api, head: &mut request::Parts, body: Received) -> Result<Bytes, ApiError> {
+async fn read_call(api: &Api, head: &mut request::Parts, body: LingeringBody) -> Result<Bytes, ApiError> {
     if let Some(refusal) = api.misdirected(Purpose::of_call(head.uri.path())) {
         return Err(refusal);
     }

@@ -22,7 +22,7 @@ use crate::api::server::routes::{self, SPAN_METRICS_PATH};
 use crate::api::{Api, ApiBody};
 use context::NodeContext;
 use context::span_counters::SpanCounters;
-use net::{ConnectionLimits, Listener, Received, serve};
+use net::{ConnectionLimits, LingeringBody, Listener, serve};
 
 /// The operator gives a node 300 s to stop, and draining requests and closing the log need part of that.
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -86,7 +86,7 @@ impl LastScrape {
     }
 }
 
-async fn handle(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+async fn handle(api: Arc<Api>, request: Request<LingeringBody>) -> Response<ApiBody> {
     if routes::find(request.uri().path()).is_some_and(|(route, _)| route.pattern == SPAN_METRICS_PATH) {
         return Box::pin(crate::api::serve(api, request)).await;
     }

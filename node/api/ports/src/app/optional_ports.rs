@@ -23,7 +23,7 @@ use crate::receiver::sampling::Sampling;
 use crate::receiver::{Receiver, jaeger, xray, zipkin};
 use context::NodeContext;
 use net::tls::ClientTls;
-use net::{ConnectionLimits, Listener, Received, serve};
+use net::{ConnectionLimits, LingeringBody, Listener, serve};
 
 #[derive(Debug)]
 pub(super) struct OptionalPorts {
@@ -121,7 +121,7 @@ impl OptionalPorts {
 }
 
 impl Services {
-    async fn handle(self: Arc<Self>, port: Port, request: Request<Received>) -> Response<ApiBody> {
+    async fn handle(self: Arc<Self>, port: Port, request: Request<LingeringBody>) -> Response<ApiBody> {
         let Self {
             receiver,
             api,

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use compat::{Converted, Converter};
+use compat::{ConvertedRequest, Converter};
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use settings::receivers::Port;
@@ -17,7 +17,7 @@ use super::{INLINE_BYTES_MAX, Receiver, TEXT, refuse, respond};
 use crate::api::server::ports::Purpose;
 use access::Sender;
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::grpc::framing;
 use net::grpc::{self, Reply};
 
@@ -31,7 +31,7 @@ impl Receiver {
         port: Port,
         route: Route,
         cors: &Cors,
-        request: Request<Received>,
+        request: Request<LingeringBody>,
     ) -> Response<Reply> {
         let (started, is_call) = (Instant::now(), grpc::is_call(request.headers()));
         let pattern = route.as_ref().map_or("other", |(pattern, _)| *pattern);
@@ -64,7 +64,7 @@ impl Receiver {
         port: Port,
         convert: Converter,
         sender: &Sender,
-        request: Request<Received>,
+        request: Request<LingeringBody>,
     ) -> Result<(), ApiError> {
         let is_call = grpc::is_call(request.headers());
         let mut encoding = match is_call {
@@ -81,9 +81,9 @@ impl Receiver {
         }
         let is_small = encoding == Encoding::Identity && body.len() <= INLINE_BYTES_MAX;
         let limits = self.inflate_limits;
-        let work = move || -> Result<Converted, ApiError> {
+        let work = move || -> Result<ConvertedRequest, ApiError> {
             match &*inflate(encoding, body, &limits).map_err(refuse)? {
-                [] => Ok(Converted::default()),
+                [] => Ok(ConvertedRequest::default()),
                 body => Ok(convert(body, limits.bytes_max)?),
             }
         };
@@ -99,7 +99,7 @@ impl Receiver {
     }
 
     /// The error for a path that this port does not serve. OTLP exporters are told the right port.
-    pub(super) fn unknown_path(&self, request: &Request<Received>, here: &str) -> ApiError {
+    pub(super) fn unknown_path(&self, request: &Request<LingeringBody>, here: &str) -> ApiError {
         let path = request.uri().path();
         let (wanted, kind) = match grpc::is_call(request.headers()) {
             true => (Purpose::of_call(path), Kind::WrongMethod),

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use compat::Converted;
+use compat::ConvertedRequest;
 use model::TenantId;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -77,7 +77,7 @@ pub async fn serve(
     listener: UdpListener,
     transport: &'static str,
     tenant: TenantId,
-    mut convert: impl FnMut(&[u8], usize) -> Result<Converted, compat::Error> + Send,
+    mut convert: impl FnMut(&[u8], usize) -> Result<ConvertedRequest, compat::Error> + Send,
     stop: CancellationToken,
 ) {
     let sink = &Sink {
@@ -134,7 +134,7 @@ struct Sink {
 }
 
 impl Sink {
-    fn admit(&self, converted: Result<Converted, compat::Error>) -> Option<(Converted, Permit)> {
+    fn admit(&self, converted: Result<ConvertedRequest, compat::Error>) -> Option<(ConvertedRequest, Permit)> {
         let mut permit = self.queued.permit();
         match converted {
             Ok(converted) if permit.grow(ENTRY_BYTES + converted.request.len()).is_ok() => {
@@ -147,7 +147,7 @@ impl Sink {
         None
     }
 
-    async fn store(&self, mut queue: UnboundedReceiver<(Converted, Permit)>) {
+    async fn store(&self, mut queue: UnboundedReceiver<(ConvertedRequest, Permit)>) {
         while let Some((mut batch, _permit)) = queue.recv().await {
             // A batch larger than the tenant's burst would never be admitted.
             let burst = self.receiver.limits.load().of(self.sender.tenant.as_str()).ingest_burst;

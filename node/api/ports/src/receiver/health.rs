@@ -11,7 +11,7 @@ use prost::Message as _;
 use crate::readiness::{Phase, Readiness};
 use backend::api_error::{ApiError, Kind};
 use net::grpc::{self, Reply, framing};
-use net::{Received, small_body, text_response};
+use net::{LingeringBody, small_body, text_response};
 use wire::inflate::{InflateLimits, inflate};
 
 /// The empty name stands for the whole server.
@@ -65,7 +65,7 @@ impl Probe {
         }
     }
 
-    pub(super) async fn answer(self, readiness: &Readiness, request: Request<Received>) -> Response<Reply> {
+    pub(super) async fn answer(self, readiness: &Readiness, request: Request<LingeringBody>) -> Response<Reply> {
         let answer = match self {
             Self::Ready => Ok(ready(readiness)),
             Self::Check => check(readiness, request).await,
@@ -82,7 +82,7 @@ fn ready(readiness: &Readiness) -> Response<Reply> {
     }
 }
 
-async fn check(readiness: &Readiness, request: Request<Received>) -> Result<Response<Reply>, ApiError> {
+async fn check(readiness: &Readiness, request: Request<LingeringBody>) -> Result<Response<Reply>, ApiError> {
     if !names_known_service(request).await? {
         return Err(ApiError::new(Kind::NotFound, "unknown service"));
     }
@@ -93,7 +93,7 @@ async fn check(readiness: &Readiness, request: Request<Received>) -> Result<Resp
     Ok(grpc::reply(&status.encode()))
 }
 
-async fn watch(readiness: &Readiness, request: Request<Received>) -> Result<Response<Reply>, ApiError> {
+async fn watch(readiness: &Readiness, request: Request<LingeringBody>) -> Result<Response<Reply>, ApiError> {
     let is_known = names_known_service(request).await?;
     let mut last = None;
     let changes = phases(readiness).filter_map(move |phase| {
@@ -120,7 +120,7 @@ fn phases(readiness: &Readiness) -> impl Stream<Item = Phase> + use<> {
     })
 }
 
-async fn names_known_service(request: Request<Received>) -> Result<bool, ApiError> {
+async fn names_known_service(request: Request<LingeringBody>) -> Result<bool, ApiError> {
     let declared = framing::declared(request.headers())?;
     let mut body = small_body::read_bounded(request.into_body(), REQUEST_BYTES_MAX, REQUEST_TIME_MAX).await?;
     let encoding = framing::open(&mut body, declared)?;

@@ -10,20 +10,20 @@ use settings::Role;
 use super::{JSON, Receiver, respond};
 use access::{AccessRequest, Sender};
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::body::collect;
 use net::client_identity::Client;
 use net::grpc::Reply;
 use net::otlp_response::{BodyFormat, body_format, failure};
 
-pub(super) async fn serve(receiver: &Receiver, request: Request<Received>) -> Response<Reply> {
+pub(super) async fn serve(receiver: &Receiver, request: Request<LingeringBody>) -> Response<Reply> {
     match import(receiver, request).await {
         Ok(receipt) => respond(StatusCode::OK, JSON, serde_json::json!(receipt).to_string()),
         Err(error) => failure(&error, BodyFormat::Json),
     }
 }
 
-async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Receipt, ApiError> {
+async fn import(receiver: &Receiver, request: Request<LingeringBody>) -> Result<Receipt, ApiError> {
     if request.method() != Method::POST {
         return Err(ApiError::new(Kind::WrongMethod, "use POST"));
     }

@@ -11,7 +11,7 @@ use super::converted::{Route, media_type};
 use super::cors::Cors;
 use super::sampling::{GET_STRATEGY, Sampling};
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::grpc::{self, Reply};
 
 const POST_SPANS: &str = "/jaeger.api_v2.CollectorService/PostSpans";
@@ -21,7 +21,7 @@ pub(crate) async fn serve(
     receiver: &Receiver,
     sampling: &Sampling,
     port: Port,
-    request: Request<Received>,
+    request: Request<LingeringBody>,
 ) -> Response<Reply> {
     if [GET_STRATEGY, "/api/sampling"].contains(&request.uri().path()) {
         return sampling.serve(receiver, port, request).await;
@@ -30,7 +30,7 @@ pub(crate) async fn serve(
     receiver.serve_converted(port, route, &Cors::new(&[]), request).await
 }
 
-fn route(receiver: &Receiver, port: Port, request: &Request<Received>) -> Route {
+fn route(receiver: &Receiver, port: Port, request: &Request<LingeringBody>) -> Route {
     match (port, request.uri().path()) {
         (Port::JaegerGrpc, POST_SPANS) if grpc::is_call(request.headers()) => {
             Ok((POST_SPANS, compat::jaeger::from_protobuf))

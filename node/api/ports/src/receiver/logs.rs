@@ -2,8 +2,8 @@
 //! dropped (`compat::logs`). The response counts the dropped records as rejected.
 
 use bytes::Bytes;
-use compat::Converted;
-use model::limit::Grouped;
+use compat::ConvertedRequest;
+use model::limit::GroupedDigits;
 use wire::inflate::{Encoding, inflate};
 
 use super::{INLINE_BYTES_MAX, Receiver, refuse};
@@ -31,7 +31,7 @@ impl Receiver {
     ) -> Result<IngestOutcome, ApiError> {
         let is_small = encoding == Encoding::Identity && body.len() <= INLINE_BYTES_MAX;
         let (limits, now) = (self.inflate_limits, self.clock.unix_nanos());
-        let work = move || -> Result<Converted, ApiError> {
+        let work = move || -> Result<ConvertedRequest, ApiError> {
             let mut message = inflate(encoding, body, &limits).map_err(refuse)?;
             if format == BodyFormat::Json {
                 message = wire::json::logs_request(&message).map_err(refuse)?.into();
@@ -51,8 +51,8 @@ impl Receiver {
         Ok(outcome.with_note(format!(
             "dropped {} of {} log records: only events and exceptions with the trace id and span id of a sampled span \
              are kept",
-            Grouped(count),
-            Grouped(all)
+            GroupedDigits(count),
+            GroupedDigits(all)
         )))
     }
 }

@@ -18,7 +18,7 @@ use super::health::Probe;
 use super::{Receiver, signals};
 use crate::api::server::ports::Purpose;
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::grpc::{Reply, failure, framing, is_call, is_protobuf, reply};
 use net::otlp_response::{self, BodyFormat};
 use net::rpc_status::ExportResponse;
@@ -28,7 +28,7 @@ const PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 const LOGS_PATH: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 
 /// Serves one request of the OTLP/gRPC port.
-pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Response<Reply> {
+pub async fn serve(receiver: Arc<Receiver>, request: Request<LingeringBody>) -> Response<Reply> {
     if let Some(probe) = Probe::of(&request) {
         return Box::pin(probe.answer(&receiver.readiness, request)).await;
     }
@@ -67,7 +67,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
 async fn export(
     receiver: &Receiver,
     route: Option<&str>,
-    request: Request<Received>,
+    request: Request<LingeringBody>,
     authorized_tenant: &mut Option<TenantId>,
 ) -> Result<ExportResponse, ApiError> {
     let headers = request.headers();

@@ -15,7 +15,7 @@ use super::health::Probe;
 use super::{Receiver, signals};
 use crate::api::server::ports::Purpose;
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::grpc::{self, Reply};
 use net::otlp_response::{BodyFormat, body_format, failure, success};
 use net::rpc_status::ExportResponse;
@@ -25,7 +25,7 @@ const PATH: &str = "/v1/traces";
 const LOGS_PATH: &str = "/v1/logs";
 
 /// Serves one request of the OTLP/HTTP port.
-pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Response<Reply> {
+pub async fn serve(receiver: Arc<Receiver>, request: Request<LingeringBody>) -> Response<Reply> {
     if let Some(probe) = Probe::of(&request) {
         return Box::pin(probe.answer(&receiver.readiness, request)).await;
     }
@@ -76,7 +76,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
 async fn export(
     receiver: &Receiver,
     route: Option<&str>,
-    request: Request<Received>,
+    request: Request<LingeringBody>,
     format: &Result<BodyFormat, ApiError>,
     authorized_tenant: &mut Option<TenantId>,
 ) -> Result<ExportResponse, ApiError> {

@@ -21,7 +21,7 @@ use super::{JSON, Receiver, respond};
 use crate::api::compat::parameters;
 use access::{AccessRequest, Sender};
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::grpc::{self, Reply};
 use net::small_body::read_message;
 use telemetry::notice::Notices;
@@ -70,7 +70,12 @@ impl Sampling {
     }
 
     /// Serves a sampler's request over HTTP, at any path, or over gRPC.
-    pub(crate) async fn serve(&self, receiver: &Receiver, port: Port, request: Request<Received>) -> Response<Reply> {
+    pub(crate) async fn serve(
+        &self,
+        receiver: &Receiver,
+        port: Port,
+        request: Request<LingeringBody>,
+    ) -> Response<Reply> {
         let (started, is_call) = (Instant::now(), grpc::is_call(request.headers()));
         let response = self.handle(receiver, port, request).await;
         let response = response.unwrap_or_else(|refusal| failure(&refusal, is_call));
@@ -82,7 +87,7 @@ impl Sampling {
         &self,
         receiver: &Receiver,
         port: Port,
-        request: Request<Received>,
+        request: Request<LingeringBody>,
     ) -> Result<Response<Reply>, ApiError> {
         let is_call = grpc::is_call(request.headers());
         if is_call && request.uri().path() != GET_STRATEGY {

@@ -16,7 +16,7 @@ use wire::inflate::inflate;
 use super::{JSON, Receiver, refuse, respond};
 use access::tenant::TENANT_HEADER;
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::grpc::Reply;
 
 const SEGMENTS: &str = "/TraceSegments";
@@ -27,7 +27,7 @@ const TELEMETRY: &str = "/TelemetryRecords";
 pub(crate) async fn serve(
     receiver: &Receiver,
     settings: &XraySettings,
-    mut request: Request<Received>,
+    mut request: Request<LingeringBody>,
 ) -> Response<Reply> {
     let started = Instant::now();
     if let Some(name) = settings.tenant.as_ref().and_then(|name| name.parse().ok()) {
@@ -67,7 +67,7 @@ pub(crate) async fn serve(
 /// Sets `authorized_tenant` as soon as the request's tenant is known.
 async fn put_segments(
     receiver: &Receiver,
-    request: Request<Received>,
+    request: Request<LingeringBody>,
     authorized_tenant: &mut Option<TenantId>,
 ) -> Result<Value, ApiError> {
     let port = Port::XrayTcp;

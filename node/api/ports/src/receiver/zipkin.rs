@@ -9,14 +9,14 @@ use settings::receivers::Port;
 use super::Receiver;
 use super::converted::{Route, failure, media_type};
 use super::cors::Cors;
-use net::Received;
+use net::LingeringBody;
 use net::grpc::{self, Reply};
 
 const V1: &str = "/api/v1/spans";
 const V2: &str = "/api/v2/spans";
 const REPORT: &str = "/zipkin.proto3.SpanService/Report";
 
-pub(crate) async fn serve(receiver: &Receiver, cors: &Cors, request: Request<Received>) -> Response<Reply> {
+pub(crate) async fn serve(receiver: &Receiver, cors: &Cors, request: Request<LingeringBody>) -> Response<Reply> {
     let origin = request.headers().get(ORIGIN).cloned();
     let mut response = match cors.preflight(request.method(), request.headers()) {
         Some(Ok(allowed)) => allowed.map(|_| Bytes::new().into()),
@@ -30,7 +30,7 @@ pub(crate) async fn serve(receiver: &Receiver, cors: &Cors, request: Request<Rec
     response
 }
 
-fn route(receiver: &Receiver, cors: &Cors, request: &Request<Received>) -> Route {
+fn route(receiver: &Receiver, cors: &Cors, request: &Request<LingeringBody>) -> Route {
     let (path, headers) = (request.uri().path(), request.headers());
     if path == REPORT && grpc::is_call(headers) {
         return Ok((REPORT, zipkin::from_protobuf));

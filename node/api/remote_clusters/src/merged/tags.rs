@@ -42,7 +42,7 @@ impl SeveralClusters {
         let replies = inquiry.ask_all(question_for).await?;
         let mut answer = TagsAnswer {
             scopes: Vec::new(),
-            is_cut: replies.iter().any(|(_, reply)| reply.is_cut),
+            is_truncated: replies.iter().any(|(_, reply)| reply.is_truncated),
             stats: inquiry.finish().0,
         };
         for scope in query.scope.map_or(PRECEDENCE.to_vec(), |scope| vec![scope]) {
@@ -50,7 +50,7 @@ impl SeveralClusters {
             let of_scope = lists.filter(|(own, _)| *own == scope).flat_map(|(_, names)| names);
             let mut names = BTreeSet::from_iter(of_scope.map(String::as_str));
             names.extend((scope == Scope::Resource).then_some(SOURCE_KEY));
-            answer.is_cut |= names.len() > query.names_max;
+            answer.is_truncated |= names.len() > query.names_max;
             let kept = names.into_iter().take(query.names_max).map(str::to_owned);
             answer.scopes.push((scope, kept.collect()));
         }
@@ -61,7 +61,7 @@ impl SeveralClusters {
         if is_source(&query.field) {
             let names = BTreeSet::from_iter(self.sources.list.iter().map(|source| source.name.as_str()));
             return Ok(ValuesAnswer {
-                is_cut: names.len() > query.values_max,
+                is_truncated: names.len() > query.values_max,
                 values: names.into_iter().take(query.values_max).map(Static::str).collect(),
                 ..ValuesAnswer::default()
             });
@@ -81,15 +81,19 @@ impl SeveralClusters {
         let stats = inquiry.finish().0;
         let uniting = off_runtime(replies, &self.sources, move |replies| {
             let mut united = TagValues::new(query.values_max);
-            let mut is_cut = false;
+            let mut is_truncated = false;
             for (_, reply) in replies {
-                is_cut |= reply.is_cut;
+                is_truncated |= reply.is_truncated;
                 reply.values.into_iter().for_each(|value| united.add(value));
             }
-            is_cut |= united.is_cut();
+            is_truncated |= united.is_truncated();
             let mut values = united.into_list();
-            is_cut |= values.cut_to(query.bytes_max);
-            Ok(ValuesAnswer { values, stats, is_cut })
+            is_truncated |= values.truncate_to(query.bytes_max);
+            Ok(ValuesAnswer {
+                values,
+                stats,
+                is_truncated,
+            })
         });
         uniting.await
     }

@@ -46,7 +46,7 @@ impl SeveralClusters {
         let replies = inquiry.ask_all(question_for).await?;
         let (stats, held) = inquiry.finish();
         let mut answer = TraceAnswer {
-            is_cut: replies.iter().any(|(_, reply)| reply.is_cut),
+            is_truncated: replies.iter().any(|(_, reply)| reply.is_truncated),
             is_picked: replies.iter().any(|(_, reply)| reply.is_picked),
             stats,
             held,
@@ -61,7 +61,7 @@ impl SeveralClusters {
             let bytes_max = usize::try_from(query.bytes_max).unwrap_or(usize::MAX).max(2 * largest);
             let joined = join(&replies, bytes_max)
                 .map_err(|error| ApiError::new(Kind::Internal, format!("cannot join the trace: {error}")))?;
-            answer.is_cut |= joined.truncated;
+            answer.is_truncated |= joined.truncated;
             answer.held.grow(joined.bytes.len())?;
             answer.trace = Bytes::from(joined.bytes);
             Ok(answer)

@@ -9,7 +9,7 @@ use query::field::Field;
 use query::metrics::attributes::{AttributeCounts, Counts};
 use query::metrics::distinct::DistinctValues;
 use query::metrics::exemplars::ExemplarTraces;
-use query::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured};
+use query::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, MeasuredValues};
 use query::metrics::sketch::Sketch;
 use query::metrics::{Intervals, MetricsPartial};
 
@@ -203,7 +203,7 @@ impl Point {
 }
 
 impl Measures {
-    fn of(measured: &Measured) -> Self {
+    fn of(measured: &MeasuredValues) -> Self {
         let bytes = |sum: i128| {
             if sum == 0 {
                 Vec::new()
@@ -305,7 +305,7 @@ impl Reader {
         Ok(())
     }
 
-    fn measured(&mut self, measures: Measures) -> Result<Measured, Flaw> {
+    fn measured(&mut self, measures: Measures) -> Result<MeasuredValues, Flaw> {
         let mut code = 0_i32;
         let mut codes = Vec::new();
         let mut zeros = 0;
@@ -336,7 +336,7 @@ impl Reader {
             };
             powers.insert(bucket, power.count);
         }
-        Ok(Measured {
+        Ok(MeasuredValues {
             min: measures.min,
             max: measures.max,
             sum_ints: self.sum(&measures.sum_of_integers)?,

@@ -1,6 +1,6 @@
 //! The request of the route between clusters. Queries travel as TraceQL, in which no value is hashed yet.
 
-use counts::{Breakdown, ExactSteps, MINUTE_NANOS, Scanning};
+use counts::{Breakdown, ExactSteps, MINUTE_NANOS, ScanPolicy};
 use model::TraceId;
 use query::Levels;
 use query::answer::Place;
@@ -24,7 +24,7 @@ pub struct Request {
 
 pub const CONSISTENCIES: [Consistency; 3] = [Consistency::Strict, Consistency::Recent, Consistency::Stale];
 pub(crate) const TRACE_SOURCES: [TraceSources; 3] = [TraceSources::All, TraceSources::Recent, TraceSources::Blocks];
-const SCANNINGS: [Scanning; 3] = [Scanning::Usual, Scanning::Sparing, Scanning::Least];
+const SCANNINGS: [ScanPolicy; 3] = [ScanPolicy::Usual, ScanPolicy::Sparing, ScanPolicy::Least];
 /// The most steps of counts that are not whole minutes.
 const EXACT_STEPS_MAX: u64 = 10_000;
 /// Times are signed 64-bit nanoseconds in many places.

@@ -89,7 +89,7 @@ struct End {
     #[prost(message, repeated, tag = "2")]
     reasons: Vec<Reason>,
     #[prost(bool, tag = "3")]
-    is_cut: bool,
+    is_truncated: bool,
     #[prost(bool, tag = "4")]
     is_picked: bool,
     #[prost(bool, tag = "5")]
@@ -189,7 +189,7 @@ pub fn encode_reply(mut reply: Reply) -> Vec<u8> {
     let end = End {
         origin: reply.origin.to_be_bytes().to_vec(),
         reasons: reasons.collect(),
-        is_cut: reply.is_cut,
+        is_truncated: reply.is_truncated,
         is_picked: reply.is_picked,
         needs_whole_traces: reply.needs_whole_traces,
         quick_scan_from: reply.quick_scan_from,
@@ -336,7 +336,7 @@ impl Reader<'_> {
         Ok(Reply {
             origin: u128::from_be_bytes(origin),
             stats,
-            is_cut: end.is_cut,
+            is_truncated: end.is_truncated,
             is_picked: end.is_picked,
             needs_whole_traces: end.needs_whole_traces,
             intervals: self.metrics.intervals,

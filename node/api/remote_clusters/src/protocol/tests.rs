@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use counts::{Breakdown, Key, Service, Table, Tally};
+use counts::{Breakdown, Key, Service, SpanTally, Table};
 use model::weight::ONE;
 use model::{Scope, SpanId, TraceId};
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ use prost::Message as _;
 use query::answer::{Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use query::budget::{Budget, Limits};
 use query::metrics::attributes::AttributeCounts;
-use query::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured};
+use query::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, MeasuredValues};
 use query::metrics::sketch::Sketch;
 use query::metrics::{Intervals, MetricsPartial};
 use query::reason::Code;
@@ -90,7 +90,7 @@ fn pipeline(count: u64) -> LegPartial {
         is_duration: true,
         exponent: Some(20),
     };
-    let measured = Measured {
+    let measured = MeasuredValues {
         min: 0.0,
         max: 0.25,
         sum_ints: -5,
@@ -138,7 +138,7 @@ fn table(series: usize) -> Table {
             name: format!("GET /{at}").into(),
             ..Key::default()
         };
-        (key, 3, Tally::of(1_000_000, true, 2 * ONE))
+        (key, 3, SpanTally::of(1_000_000, true, 2 * ONE))
     }))
 }
 
@@ -146,7 +146,7 @@ fn table(series: usize) -> Table {
 fn sample(name: &str) -> Reply {
     let mut reply = Reply {
         origin: 77,
-        is_cut: true,
+        is_truncated: true,
         is_picked: true,
         needs_whole_traces: true,
         quick_scan_from: Some(40),

@@ -82,7 +82,7 @@ pub fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> Arc<[Arc
 }
 
 /// Keeps of each row only the value in the last column that has one. A block may have the first value of a key that
-/// was sent twice in its own column, and the later ones in the tail.
+/// was sent twice in its own column, and the later ones in the overflow.
 pub fn last_values(columns: Vec<Column>, row_count: usize) -> Vec<Column> {
     if columns.len() < 2 {
         return columns;
@@ -375,7 +375,7 @@ mod tests {
         assert_eq!(dict.view().len(), 2);
     }
 
-    /// A key may have its own column and, for other rows, be in the tail.
+    /// A key may have its own column and, for other rows, be in the overflow.
     #[test]
     fn rows_ascend_when_a_chunk_has_two_columns_of_one_type() {
         let mut gather = ColumnGather::default();

@@ -1,5 +1,5 @@
 //! Decodes columns that are stored as raw OTLP: attributes of events, links, resources and instrumentation scopes, and
-//! attributes in the tail. They are decoded per query, for heads and blocks alike.
+//! attributes in the overflow. They are decoded per query, for heads and blocks alike.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub enum Nested {
     Links,
 }
 
-/// A column of events, links or the tail: the owned form of [`RawRows`].
+/// A column of events, links or the overflow: the owned form of [`RawRows`].
 #[derive(Debug, Default)]
 pub struct Messages {
     pub rows: Vec<u32>,
@@ -100,7 +100,7 @@ fn messages(RawRows { rows, offsets, bytes }: RawRows<'_>) -> impl Iterator<Item
 
 /// The values of one key, split by type.
 #[derive(Debug, Default)]
-pub struct Typed {
+pub struct ValuesByType {
     text: (Vec<u32>, Vec<u32>, Vec<u8>),
     int: (Vec<u32>, Vec<i64>),
     double: (Vec<u32>, Vec<f64>),
@@ -108,7 +108,7 @@ pub struct Typed {
     raw: (Vec<u32>, Vec<u32>, Vec<u8>),
 }
 
-impl Typed {
+impl ValuesByType {
     /// With room for this many bytes of text.
     pub fn with_capacity(bytes: usize) -> Self {
         let mut typed = Self::default();
@@ -205,7 +205,7 @@ pub fn columns(raw: RawRows<'_>, column: &ColumnRef, start: impl Fn(u32) -> u64)
 /// The attribute `key` of events or links, one column per physical type.
 fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<Column>, Malformed> {
     let number = attributes_field(nested);
-    let mut typed = Typed::default();
+    let mut typed = ValuesByType::default();
     for message in messages(raw) {
         let (row, message) = message?;
         // A stored message may have a key twice.
@@ -223,9 +223,9 @@ fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<
     Ok(typed.into_columns())
 }
 
-/// The attribute `key` from the tail, one column per physical type.
-pub fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malformed> {
-    let mut typed = Typed::default();
+/// The attribute `key` from the overflow, one column per physical type.
+pub fn overflow_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malformed> {
+    let mut typed = ValuesByType::default();
     for message in messages(raw) {
         let (row, message) = message?;
         let pair = otlp::read_key_value(message)?;
@@ -236,9 +236,9 @@ pub fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malfo
     Ok(typed.into_columns())
 }
 
-/// [`tail_attribute`] for all keys, in one pass.
-pub fn tail_attributes(raw: RawRows<'_>) -> Result<HashMap<&[u8], Typed>, Malformed> {
-    let mut by_key = HashMap::<_, Typed>::new();
+/// [`overflow_attribute`] for all keys, in one pass.
+pub fn overflow_attributes(raw: RawRows<'_>) -> Result<HashMap<&[u8], ValuesByType>, Malformed> {
+    let mut by_key = HashMap::<_, ValuesByType>::new();
     for message in messages(raw) {
         let (row, message) = message?;
         let pair = otlp::read_key_value(message)?;
@@ -263,8 +263,8 @@ pub fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<str>>, Ma
     Ok(keys.finish())
 }
 
-/// Keys of all attributes in the tail, each once.
-pub fn tail_keys(raw: RawRows<'_>) -> Result<Vec<Arc<str>>, Malformed> {
+/// Keys of all attributes in the overflow, each once.
+pub fn overflow_keys(raw: RawRows<'_>) -> Result<Vec<Arc<str>>, Malformed> {
     let mut keys = Keys::default();
     for message in messages(raw) {
         keys.add(otlp::read_key_value(message?.1)?.key);

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 
 use hashbrown::{HashMap, HashSet};
 
-use super::Tally;
+use super::TokenTally;
 use super::duplicates::{self, Span};
 use crate::TraceId;
 
@@ -47,7 +47,7 @@ impl RecentCalls {
 
     /// Counts a batch, and returns the ascending rows of calls with their contributions. A span that is still remembered counts nothing
     /// when it is sent again.
-    pub fn add(&mut self, mut batch: Vec<(TraceId, Span)>) -> Vec<(u32, Tally)> {
+    pub fn add(&mut self, mut batch: Vec<(TraceId, Span)>) -> Vec<(u32, TokenTally)> {
         self.batches += 1;
         // The latest calls take their shares first: an earlier one more likely repeats a call of the last batch.
         batch.sort_unstable_by_key(|(trace, span)| (*trace, Reverse(span.start_unix_nanos), span.row));
@@ -85,7 +85,7 @@ impl RecentCalls {
 }
 
 impl Trace {
-    fn add(&mut self, new: &[(TraceId, Span)], counted: &mut Vec<(u32, Tally)>) {
+    fn add(&mut self, new: &[(TraceId, Span)], counted: &mut Vec<(u32, TokenTally)>) {
         let (earlier, identity) = (self.spans.len(), |span: &Span| (span.id, span.start_unix_nanos));
         let mut known: HashSet<_> = self.spans.iter().map(identity).collect();
         let new = new
@@ -104,21 +104,21 @@ impl Trace {
     }
 
     /// Divides the growth of the trace's total among the calls from position `first` on.
-    fn count_from(&self, first: usize, counted: &mut Vec<(u32, Tally)>) {
+    fn count_from(&self, first: usize, counted: &mut Vec<(u32, TokenTally)>) {
         let [before, after] = [&self.spans[..first], &self.spans].map(|spans| {
             let mut spans = spans.to_vec();
             duplicates::resolve(&mut spans);
             let all = spans.iter().enumerate();
             Vec::from_iter(all.filter_map(|(at, span)| Some((at, span.call()?.tally()))))
         });
-        let sum = |calls: &[(usize, Tally)], at: usize| calls.iter().map(|(_, tally)| tally[at]).sum::<u64>();
-        let mut growth: Tally = std::array::from_fn(|at| sum(&after, at).saturating_sub(sum(&before, at)));
+        let sum = |calls: &[(usize, TokenTally)], at: usize| calls.iter().map(|(_, tally)| tally[at]).sum::<u64>();
+        let mut growth: TokenTally = std::array::from_fn(|at| sum(&after, at).saturating_sub(sum(&before, at)));
         for (at, mut share) in after.into_iter().filter(|(at, _)| *at >= first) {
             for (share, left) in share.iter_mut().zip(&mut growth) {
                 *share = (*share).min(*left);
                 *left -= *share;
             }
-            counted.extend((share != Tally::default()).then_some((self.spans[at].row, share)));
+            counted.extend((share != TokenTally::default()).then_some((self.spans[at].row, share)));
         }
     }
 }
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
     use crate::llm::Step;
 
-    fn sum(tallies: impl Iterator<Item = Tally>) -> [u64; 3] {
+    fn sum(tallies: impl Iterator<Item = TokenTally>) -> [u64; 3] {
         tallies.fold([0; 3], |[calls, input, output], tally| {
             [calls + tally[0], input + tally[2], output + tally[4]]
         })

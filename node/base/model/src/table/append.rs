@@ -6,7 +6,7 @@ use super::{ATTRIBUTE_COLUMNS_MAX, AttributeColumn, NO_COLUMN, SpanTable, TraceS
 use crate::ids::TraceId;
 use crate::key_pattern::is_numbered;
 use crate::llm_messages;
-use crate::otlp::{self, KIND_MAX, Repeated, SpanView, span_field};
+use crate::otlp::{self, KIND_MAX, RawSpanField, SpanView, span_field};
 use crate::proto::{self, Malformed};
 use crate::times::SpanTimes;
 use crate::value::ValueRef;
@@ -27,22 +27,22 @@ impl SpanTable {
         let row = u32::try_from(self.len()).map_err(|_| Malformed::TooMany)?;
         let (mut previous, mut has_llm_event) = (0usize, false);
         let read = otlp::read_span(span, |repeated| match repeated {
-            Repeated::Attribute(entry) => self.append_attribute(row, entry.bytes()?, entry.raw, &mut previous),
-            Repeated::Event(entry) => {
+            RawSpanField::Attribute(entry) => self.append_attribute(row, entry.bytes()?, entry.raw, &mut previous),
+            RawSpanField::Event(entry) => {
                 has_llm_event |= llm_messages::is_field(entry);
                 self.events.extend(row, entry.raw);
                 Ok(())
             }
-            Repeated::Link(entry) => {
+            RawSpanField::Link(entry) => {
                 self.links.extend(row, entry.raw);
                 Ok(())
             }
-            Repeated::Unknown(entry) => {
+            RawSpanField::Unknown(entry) => {
                 self.extra.extend(row, entry.raw);
                 Ok(())
             }
             // The last value wins. Ingest has already merged a status that was sent in pieces.
-            Repeated::Again { .. } => Ok(()),
+            RawSpanField::Again { .. } => Ok(()),
         });
         match read.and_then(|view| self.append_fields(row, resource, scope, &view)) {
             Ok(()) => {
@@ -259,7 +259,7 @@ impl SpanTable {
             .is_some_and(|column| column.push(row, value))
         {
             // A second value under the same key: kept, but not in the column.
-            self.tail.extend(row, raw);
+            self.overflow.extend(row, raw);
         }
         Ok(())
     }
@@ -268,7 +268,7 @@ impl SpanTable {
     fn append_without_column(&mut self, row: u32, key: &[u8], raw: &[u8]) {
         match llm_messages::is_key(key) {
             true => self.pending_messages.extend_from_slice(raw),
-            false => self.tail.extend(row, raw),
+            false => self.overflow.extend(row, raw),
         }
     }
 
@@ -328,7 +328,7 @@ impl SpanTable {
         for column in [
             &mut self.events,
             &mut self.links,
-            &mut self.tail,
+            &mut self.overflow,
             &mut self.extra,
             &mut self.trace_state,
             &mut self.status_message,

@@ -168,8 +168,8 @@ impl<'a> Prefix<'a> {
         self.raw(&self.table.links)
     }
 
-    pub fn tail(&self) -> RawRows<'a> {
-        self.raw(&self.table.tail)
+    pub fn overflow(&self) -> RawRows<'a> {
+        self.raw(&self.table.overflow)
     }
 
     /// The rows that have attributes with the messages of an LLM.

@@ -178,17 +178,17 @@ fn high_cardinality_text_drops_its_dictionary() {
 }
 
 #[test]
-fn keys_beyond_the_column_limit_go_into_the_tail() {
+fn keys_beyond_the_column_limit_go_into_the_overflow() {
     let mut table = SpanTable::new();
     for n in 0..ATTRIBUTE_COLUMNS_MAX + 1 {
         table.append(0, 0, &minimal(vec![text(&format!("k{n}"), "v")])).unwrap();
     }
     assert_eq!(table.attributes().len(), ATTRIBUTE_COLUMNS_MAX);
-    assert_eq!(table.tail().rows(), [ATTRIBUTE_COLUMNS_MAX as u32]);
+    assert_eq!(table.overflow().rows(), [ATTRIBUTE_COLUMNS_MAX as u32]);
 }
 
 #[test]
-fn a_key_has_a_column_per_type_and_repeats_go_into_the_tail() {
+fn a_key_has_a_column_per_type_and_repeats_go_into_the_overflow() {
     let mut table = SpanTable::new();
     let int = KeyValue {
         key: "k".into(),
@@ -206,7 +206,7 @@ fn a_key_has_a_column_per_type_and_repeats_go_into_the_tail() {
         table.attribute(b"k", ValueType::Int).unwrap().value(0),
         Some(ValueRef::Int(7))
     );
-    assert!(!table.tail().get(0).is_empty());
+    assert!(!table.overflow().get(0).is_empty());
 }
 
 #[test]

@@ -26,11 +26,11 @@ limits:
       thin_after: 1d
 ";
 
-fn written(text: &str) -> Option<Written> {
+fn written(text: &str) -> Option<WrittenLimits> {
     let limits = crate::parse(text).ok()?.limits;
-    Some(Written {
+    Some(WrittenLimits {
         limits,
-        emptied: Emptied::of(text),
+        emptied: EmptyLimitNames::of(text),
     })
 }
 

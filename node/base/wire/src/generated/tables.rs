@@ -10,7 +10,7 @@ pub static EXEMPLAR: Message = Message {
     ],
 };
 
-impl super::Tabled for super::Exemplar {
+impl super::HasSchema for super::Exemplar {
     const TABLE: &'static Message = &EXEMPLAR;
 }
 
@@ -23,7 +23,7 @@ pub static INSTANT_SERIES: Message = Message {
     ],
 };
 
-impl super::Tabled for super::InstantSeries {
+impl super::HasSchema for super::InstantSeries {
     const TABLE: &'static Message = &INSTANT_SERIES;
 }
 
@@ -42,7 +42,7 @@ pub static METADATA_METRICS: Message = Message {
     ],
 };
 
-impl super::Tabled for super::MetadataMetrics {
+impl super::HasSchema for super::MetadataMetrics {
     const TABLE: &'static Message = &METADATA_METRICS;
 }
 
@@ -65,7 +65,7 @@ pub static QUERY_INSTANT_REQUEST: Message = Message {
     ],
 };
 
-impl super::Tabled for super::QueryInstantRequest {
+impl super::HasSchema for super::QueryInstantRequest {
     const TABLE: &'static Message = &QUERY_INSTANT_REQUEST;
 }
 
@@ -80,7 +80,7 @@ pub static QUERY_INSTANT_RESPONSE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::QueryInstantResponse {
+impl super::HasSchema for super::QueryInstantResponse {
     const TABLE: &'static Message = &QUERY_INSTANT_RESPONSE;
 }
 
@@ -99,7 +99,7 @@ pub static QUERY_RANGE_REQUEST: Message = Message {
     ],
 };
 
-impl super::Tabled for super::QueryRangeRequest {
+impl super::HasSchema for super::QueryRangeRequest {
     const TABLE: &'static Message = &QUERY_RANGE_REQUEST;
 }
 
@@ -115,7 +115,7 @@ pub static QUERY_RANGE_RESPONSE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::QueryRangeResponse {
+impl super::HasSchema for super::QueryRangeResponse {
     const TABLE: &'static Message = &QUERY_RANGE_RESPONSE;
 }
 
@@ -128,7 +128,7 @@ pub static SAMPLE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::Sample {
+impl super::HasSchema for super::Sample {
     const TABLE: &'static Message = &SAMPLE;
 }
 
@@ -149,7 +149,7 @@ pub static SEARCH_METRICS: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchMetrics {
+impl super::HasSchema for super::SearchMetrics {
     const TABLE: &'static Message = &SEARCH_METRICS;
 }
 
@@ -177,7 +177,7 @@ pub static SEARCH_REQUEST: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchRequest {
+impl super::HasSchema for super::SearchRequest {
     const TABLE: &'static Message = &SEARCH_REQUEST;
 }
 
@@ -199,7 +199,7 @@ pub static SEARCH_RESPONSE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchResponse {
+impl super::HasSchema for super::SearchResponse {
     const TABLE: &'static Message = &SEARCH_RESPONSE;
 }
 
@@ -216,7 +216,7 @@ pub static SEARCH_TAG_VALUES_REQUEST: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchTagValuesRequest {
+impl super::HasSchema for super::SearchTagValuesRequest {
     const TABLE: &'static Message = &SEARCH_TAG_VALUES_REQUEST;
 }
 
@@ -229,7 +229,7 @@ pub static SEARCH_TAG_VALUES_RESPONSE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchTagValuesResponse {
+impl super::HasSchema for super::SearchTagValuesResponse {
     const TABLE: &'static Message = &SEARCH_TAG_VALUES_RESPONSE;
 }
 
@@ -242,7 +242,7 @@ pub static SEARCH_TAG_VALUES_V2_RESPONSE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchTagValuesV2Response {
+impl super::HasSchema for super::SearchTagValuesV2Response {
     const TABLE: &'static Message = &SEARCH_TAG_VALUES_V2_RESPONSE;
 }
 
@@ -259,7 +259,7 @@ pub static SEARCH_TAGS_REQUEST: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchTagsRequest {
+impl super::HasSchema for super::SearchTagsRequest {
     const TABLE: &'static Message = &SEARCH_TAGS_REQUEST;
 }
 
@@ -272,7 +272,7 @@ pub static SEARCH_TAGS_RESPONSE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchTagsResponse {
+impl super::HasSchema for super::SearchTagsResponse {
     const TABLE: &'static Message = &SEARCH_TAGS_RESPONSE;
 }
 
@@ -285,7 +285,7 @@ pub static SEARCH_TAGS_V2_RESPONSE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchTagsV2Response {
+impl super::HasSchema for super::SearchTagsV2Response {
     const TABLE: &'static Message = &SEARCH_TAGS_V2_RESPONSE;
 }
 
@@ -298,7 +298,7 @@ pub static SEARCH_TAGS_V2_SCOPE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SearchTagsV2Scope {
+impl super::HasSchema for super::SearchTagsV2Scope {
     const TABLE: &'static Message = &SEARCH_TAGS_V2_SCOPE;
 }
 
@@ -311,7 +311,7 @@ pub static SERVICE_STATS: Message = Message {
     ],
 };
 
-impl super::Tabled for super::ServiceStats {
+impl super::HasSchema for super::ServiceStats {
     const TABLE: &'static Message = &SERVICE_STATS;
 }
 
@@ -327,7 +327,7 @@ pub static SPAN: Message = Message {
     ],
 };
 
-impl super::Tabled for super::Span {
+impl super::HasSchema for super::Span {
     const TABLE: &'static Message = &SPAN;
 }
 
@@ -341,7 +341,7 @@ pub static SPAN_SET: Message = Message {
     ],
 };
 
-impl super::Tabled for super::SpanSet {
+impl super::HasSchema for super::SpanSet {
     const TABLE: &'static Message = &SPAN_SET;
 }
 
@@ -354,7 +354,7 @@ pub static TAG_VALUE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::TagValue {
+impl super::HasSchema for super::TagValue {
     const TABLE: &'static Message = &TAG_VALUE;
 }
 
@@ -368,7 +368,7 @@ pub static TIME_SERIES: Message = Message {
     ],
 };
 
-impl super::Tabled for super::TimeSeries {
+impl super::HasSchema for super::TimeSeries {
     const TABLE: &'static Message = &TIME_SERIES;
 }
 
@@ -380,7 +380,7 @@ pub static TRACE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::Trace {
+impl super::HasSchema for super::Trace {
     const TABLE: &'static Message = &TRACE;
 }
 
@@ -395,7 +395,7 @@ pub static TRACE_BY_ID_METRICS: Message = Message {
     ],
 };
 
-impl super::Tabled for super::TraceByIdMetrics {
+impl super::HasSchema for super::TraceByIdMetrics {
     const TABLE: &'static Message = &TRACE_BY_ID_METRICS;
 }
 
@@ -419,7 +419,7 @@ pub static TRACE_BY_ID_RESPONSE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::TraceByIdResponse {
+impl super::HasSchema for super::TraceByIdResponse {
     const TABLE: &'static Message = &TRACE_BY_ID_RESPONSE;
 }
 
@@ -438,7 +438,7 @@ pub static TRACE_SEARCH_METADATA: Message = Message {
     ],
 };
 
-impl super::Tabled for super::TraceSearchMetadata {
+impl super::HasSchema for super::TraceSearchMetadata {
     const TABLE: &'static Message = &TRACE_SEARCH_METADATA;
 }
 
@@ -465,7 +465,7 @@ pub static ANY_VALUE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::common::v1::AnyValue {
+impl super::HasSchema for super::common::v1::AnyValue {
     const TABLE: &'static Message = &ANY_VALUE;
 }
 
@@ -477,7 +477,7 @@ pub static ARRAY_VALUE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::common::v1::ArrayValue {
+impl super::HasSchema for super::common::v1::ArrayValue {
     const TABLE: &'static Message = &ARRAY_VALUE;
 }
 
@@ -492,7 +492,7 @@ pub static ENTITY_REF: Message = Message {
     ],
 };
 
-impl super::Tabled for super::common::v1::EntityRef {
+impl super::HasSchema for super::common::v1::EntityRef {
     const TABLE: &'static Message = &ENTITY_REF;
 }
 
@@ -507,7 +507,7 @@ pub static INSTRUMENTATION_SCOPE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::common::v1::InstrumentationScope {
+impl super::HasSchema for super::common::v1::InstrumentationScope {
     const TABLE: &'static Message = &INSTRUMENTATION_SCOPE;
 }
 
@@ -520,7 +520,7 @@ pub static KEY_VALUE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::common::v1::KeyValue {
+impl super::HasSchema for super::common::v1::KeyValue {
     const TABLE: &'static Message = &KEY_VALUE;
 }
 
@@ -532,7 +532,7 @@ pub static KEY_VALUE_LIST: Message = Message {
     ],
 };
 
-impl super::Tabled for super::common::v1::KeyValueList {
+impl super::HasSchema for super::common::v1::KeyValueList {
     const TABLE: &'static Message = &KEY_VALUE_LIST;
 }
 
@@ -546,7 +546,7 @@ pub static RESOURCE: Message = Message {
     ],
 };
 
-impl super::Tabled for super::common::v1::Resource {
+impl super::HasSchema for super::common::v1::Resource {
     const TABLE: &'static Message = &RESOURCE;
 }
 
@@ -560,7 +560,7 @@ pub static RESOURCE_SPANS: Message = Message {
     ],
 };
 
-impl super::Tabled for super::trace::v1::ResourceSpans {
+impl super::HasSchema for super::trace::v1::ResourceSpans {
     const TABLE: &'static Message = &RESOURCE_SPANS;
 }
 
@@ -574,7 +574,7 @@ pub static SCOPE_SPANS: Message = Message {
     ],
 };
 
-impl super::Tabled for super::trace::v1::ScopeSpans {
+impl super::HasSchema for super::trace::v1::ScopeSpans {
     const TABLE: &'static Message = &SCOPE_SPANS;
 }
 
@@ -601,7 +601,7 @@ pub static OTLP_SPAN: Message = Message {
     ],
 };
 
-impl super::Tabled for super::trace::v1::Span {
+impl super::HasSchema for super::trace::v1::Span {
     const TABLE: &'static Message = &OTLP_SPAN;
 }
 
@@ -616,7 +616,7 @@ pub static OTLP_SPAN_EVENT: Message = Message {
     ],
 };
 
-impl super::Tabled for super::trace::v1::span::Event {
+impl super::HasSchema for super::trace::v1::span::Event {
     const TABLE: &'static Message = &OTLP_SPAN_EVENT;
 }
 
@@ -633,7 +633,7 @@ pub static OTLP_SPAN_LINK: Message = Message {
     ],
 };
 
-impl super::Tabled for super::trace::v1::span::Link {
+impl super::HasSchema for super::trace::v1::span::Link {
     const TABLE: &'static Message = &OTLP_SPAN_LINK;
 }
 
@@ -646,6 +646,6 @@ pub static STATUS: Message = Message {
     ],
 };
 
-impl super::Tabled for super::trace::v1::Status {
+impl super::HasSchema for super::trace::v1::Status {
     const TABLE: &'static Message = &STATUS;
 }

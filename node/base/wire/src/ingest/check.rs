@@ -4,7 +4,7 @@
 //! This is the hot loop of ingest. It allocates only if keys may repeat, and touches each string once.
 //! It only finds violations; [`super::rewrite`] fixes them.
 
-use model::otlp::{self, Repeated, SpanView};
+use model::otlp::{self, RawSpanField, SpanView};
 use model::proto::{Entry, Fields, Malformed};
 use model::value::field;
 
@@ -56,27 +56,27 @@ impl<'l> Checker<'l> {
         let mut in_pieces = false;
         let (mut attributes, mut events, mut links) = (KeyCount::default(), 0, 0);
         let view = otlp::read_span(message, |part| match part {
-            Repeated::Attribute(entry) => self.key_value(entry.bytes()?, 1).map(|key| attributes.add(key)),
-            Repeated::Event(entry) => {
+            RawSpanField::Attribute(entry) => self.key_value(entry.bytes()?, 1).map(|key| attributes.add(key)),
+            RawSpanField::Event(entry) => {
                 events += 1;
                 self.event(entry.bytes()?)
             }
-            Repeated::Link(entry) => {
+            RawSpanField::Link(entry) => {
                 links += 1;
                 self.link(entry.bytes()?)
             }
-            Repeated::Again {
+            RawSpanField::Again {
                 number: otlp::span_field::STATUS,
                 before,
             } => {
                 in_pieces = true;
                 self.status(before)
             }
-            Repeated::Again { before, .. } => {
+            RawSpanField::Again { before, .. } => {
                 self.text(before);
                 Ok(())
             }
-            Repeated::Unknown(_) => Ok(()),
+            RawSpanField::Unknown(_) => Ok(()),
         })?;
         self.text(view.trace_state);
         self.text(view.name);

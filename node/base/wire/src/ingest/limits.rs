@@ -195,7 +195,7 @@ impl Excess {
 
 /// Counts of repairs to accepted spans, and of truncations caused by the total size of a span or trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Repaired {
+pub struct RepairCounts {
     /// Strings whose invalid UTF-8 was replaced by U+FFFD.
     pub texts: u64,
     /// Spans without a start, which were given one.
@@ -206,7 +206,7 @@ pub struct Repaired {
     pub crowded: u64,
 }
 
-impl Repaired {
+impl RepairCounts {
     /// Each part and its name in metrics.
     pub fn parts(&self) -> [(&'static str, u64); 4] {
         let Self {
@@ -236,7 +236,7 @@ pub struct Outcome {
     /// Truncations of the accepted spans.
     pub cut: Excess,
     /// Other changes to the accepted spans.
-    pub repaired: Repaired,
+    pub repaired: RepairCounts,
     /// Attribute values that were emptied, because they were malformed or nested too deeply.
     pub invalid_values: u64,
     /// The first trace that had a span rejected for the trace's size, and the limit that it reached.

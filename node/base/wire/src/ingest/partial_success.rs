@@ -3,9 +3,9 @@
 //! Every limit is named with its value and its setting, and a trace by its id, so that the exporter's log shows which
 //! setting to change. Tests assert on the exact wording.
 
-use model::limit::{Grouped, Limit};
+use model::limit::{GroupedDigits, Limit};
 
-use super::limits::{IngestLimits, Outcome, Rejection, Repaired, VALUE_DEPTH_MAX};
+use super::limits::{IngestLimits, Outcome, Rejection, RepairCounts, VALUE_DEPTH_MAX};
 
 impl Outcome {
     /// The contents of `partial_success`: the number of rejected spans and a message. `None` when every span was stored
@@ -15,8 +15,8 @@ impl Outcome {
         if let Some(first) = self.first_rejection {
             parts.push(format!(
                 "rejected {} of {} spans, first: {}",
-                Grouped(self.rejected()),
-                Grouped(self.received),
+                GroupedDigits(self.rejected()),
+                GroupedDigits(self.received),
                 self.reason(first, limits)
             ));
         }
@@ -32,7 +32,7 @@ impl Outcome {
                 parts.push(format!("{verb} {}, {limit}", counted(count, noun)));
             }
         }
-        let Repaired {
+        let RepairCounts {
             texts,
             starts,
             large,
@@ -89,7 +89,7 @@ impl Outcome {
 /// `1 span`, `2 spans`
 fn counted(count: u64, noun: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
-    format!("{} {noun}{plural}", Grouped(count))
+    format!("{} {noun}{plural}", GroupedDigits(count))
 }
 
 /// The limit behind a rejection, where it is a number.

@@ -14,7 +14,7 @@ use std::cell::Cell;
 use std::ops::Range;
 
 use model::key_pattern::is_numbered;
-use model::limit::{Grouped, Limit};
+use model::limit::{GroupedDigits, Limit};
 use model::otlp::edit::{Edit, edit_fields};
 use model::otlp::{self, span_field};
 use model::proto::{self, Entry, Field, Fields, Malformed};
@@ -62,10 +62,10 @@ pub(super) fn fit(
                 break;
             }
             rewriter.value_bytes_max = shorter;
-            rewriter.reason = format!("the whole is over {} bytes", Grouped(bytes_max as u64));
-            rewriter.values_cut.set(0);
+            rewriter.reason = format!("the whole is over {} bytes", GroupedDigits(bytes_max as u64));
+            rewriter.values_truncated.set(0);
             bytes = rewrite(&rewriter, message)?;
-            shortened = rewriter.values_cut.get();
+            shortened = rewriter.values_truncated.get();
         }
     }
     Ok(Rewritten { bytes, shortened })
@@ -82,7 +82,7 @@ pub(super) fn shorten(
     let bytes = rewriter.span(span)?;
     Ok(Rewritten {
         bytes,
-        shortened: rewriter.values_cut.get(),
+        shortened: rewriter.values_truncated.get(),
     })
 }
 
@@ -97,7 +97,7 @@ pub(super) struct Rewriter<'l> {
     /// Replaces bytes that are not UTF-8.
     replacement: &'static str,
     /// Values cut so far.
-    values_cut: Cell<u64>,
+    values_truncated: Cell<u64>,
 }
 
 /// The part of a long text that a cut keeps.
@@ -147,7 +147,7 @@ impl<'l> Rewriter<'l> {
             value_bytes_max,
             reason,
             replacement: "\u{fffd}",
-            values_cut: Cell::new(0),
+            values_truncated: Cell::new(0),
         }
     }
 
@@ -260,7 +260,7 @@ impl<'l> Rewriter<'l> {
                 (field::STRING, Field::Bytes(value)) => self.value(value),
                 (field::BYTES, Field::Bytes(value)) => {
                     let kept = value.len().min(self.value_bytes_max);
-                    self.count_cut(kept < value.len());
+                    self.count_truncation(kept < value.len());
                     Cow::Borrowed(&value[..kept])
                 }
                 (field::ARRAY, Field::Bytes(list)) => members(list, |value| self.any_value(value))?.into(),
@@ -277,10 +277,10 @@ impl<'l> Rewriter<'l> {
         if text.len() <= self.value_bytes_max {
             return self.repair(text);
         }
-        self.count_cut(true);
+        self.count_truncation(true);
         let note = format!(
             "{ELLIPSIS} [cut: {} bytes, {}] {ELLIPSIS}",
-            Grouped(text.len() as u64),
+            GroupedDigits(text.len() as u64),
             self.reason
         );
         // The marker must be shorter than the kept part of the value.
@@ -292,8 +292,9 @@ impl<'l> Rewriter<'l> {
         self.cut(text, self.value_bytes_max, note, Kept::BothEnds)
     }
 
-    fn count_cut(&self, is_cut: bool) {
-        self.values_cut.set(self.values_cut.get() + u64::from(is_cut));
+    fn count_truncation(&self, is_truncated: bool) {
+        self.values_truncated
+            .set(self.values_truncated.get() + u64::from(is_truncated));
     }
 
     /// Cuts text to at most `max` bytes of UTF-8, including `marker`. The marker is omitted if it does not fit.

@@ -12,7 +12,7 @@
 use std::borrow::Cow;
 use std::hash::Hasher as _;
 
-use model::otlp::{self, Repeated};
+use model::otlp::{self, RawSpanField};
 use model::proto::Malformed;
 use model::table::TraceSize;
 use model::{Limit, TraceId, llm_messages};
@@ -62,7 +62,7 @@ pub struct TraceExcess {
 
 /// A sub-batch after the leader has applied the trace limits.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Limited {
+pub struct LimitedBatch {
     /// The part to store; `None` if it is empty.
     pub sub_batch: Option<SubBatch>,
     /// The dropped spans and truncated values.
@@ -186,7 +186,7 @@ impl SubBatch {
         limits: &TraceLimits,
         ingest: &IngestLimits,
         live: impl FnOnce(&[TraceId]) -> Vec<TraceSize>,
-    ) -> Result<Limited, Error> {
+    ) -> Result<LimitedBatch, Error> {
         self.limit(limits, ingest, live, false)
     }
 
@@ -197,7 +197,7 @@ impl SubBatch {
         limits: &TraceLimits,
         ingest: &IngestLimits,
         live: impl FnOnce(&[TraceId]) -> Vec<TraceSize>,
-    ) -> Result<Limited, Error> {
+    ) -> Result<LimitedBatch, Error> {
         self.limit(limits, ingest, live, true)
     }
 
@@ -207,7 +207,7 @@ impl SubBatch {
         ingest: &IngestLimits,
         live: impl FnOnce(&[TraceId]) -> Vec<TraceSize>,
         defers_messages: bool,
-    ) -> Result<Limited, Error> {
+    ) -> Result<LimitedBatch, Error> {
         let header = self.header();
         let contents = self.contents()?;
         let spans = contents.spans().map(|span| {
@@ -237,7 +237,7 @@ impl SubBatch {
         } = quotas;
         let sizes = traces.into_iter().zip(sizes).collect();
         if excess == TraceExcess::default() || kept.is_empty() {
-            return Ok(Limited {
+            return Ok(LimitedBatch {
                 sub_batch: (!kept.is_empty()).then(|| self.clone()),
                 excess,
                 sizes,
@@ -261,7 +261,7 @@ impl SubBatch {
             start_max_unix_nanos,
             tenant: header.tenant.clone(),
         };
-        Ok(Limited {
+        Ok(LimitedBatch {
             sub_batch: Some(Self::from_body(header, &body)),
             excess,
             sizes,
@@ -271,7 +271,7 @@ impl SubBatch {
 
 /// The trace id and start time of a validated span.
 fn trace_and_start(span: &[u8]) -> Result<(TraceId, u64), FrameReason> {
-    let view = otlp::read_span(span, |_: Repeated<'_>| Ok::<_, Malformed>(())).map_err(|_| FrameReason::Count)?;
+    let view = otlp::read_span(span, |_: RawSpanField<'_>| Ok::<_, Malformed>(())).map_err(|_| FrameReason::Count)?;
     let trace_id = <[u8; 16]>::try_from(view.trace_id).map_err(|_| FrameReason::Count)?;
     Ok((TraceId(trace_id), view.start_unix_nanos))
 }

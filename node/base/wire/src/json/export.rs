@@ -7,7 +7,7 @@
 //! A value that does not fit its field costs no span. An attribute's scalar is kept with its JSON type, so `2**64` as a double,
 //! and any other value is left out. The request is refused only if it then has no span with ids.
 
-use model::limit::Grouped;
+use model::limit::GroupedDigits;
 use model::otlp;
 use model::proto::Fields;
 
@@ -127,19 +127,19 @@ impl Tolerated {
         if self.values_with_members > 0 {
             parts.push(format!(
                 "{} attribute values have several members, of which the last one was taken",
-                Grouped(self.values_with_members)
+                GroupedDigits(self.values_with_members)
             ));
         }
         if let Some((position, reason, count)) = self.invalid {
             parts.push(format!(
                 "invalid values were converted or left out: {}, first at byte {position}: {reason}",
-                Grouped(count)
+                GroupedDigits(count)
             ));
         }
         if count > 1 {
             parts.push(format!(
                 "the body has {} JSON documents where OTLP has one; all were read",
-                Grouped(count)
+                GroupedDigits(count)
             ));
         }
         parts.join("; ")

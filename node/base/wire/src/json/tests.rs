@@ -425,6 +425,6 @@ fn the_deepest_value_that_ingest_keeps_is_written_in_a_response() {
     let maps = (1..ingest::VALUE_DEPTH_MAX).fold(Vec::new(), |value, _| within(&[6, 1, 2], value));
     // The trace, resource spans, scope spans, a span, an event, an attribute and its value.
     let response = within(&[1, 1, 2, 2, 11, 3, 2], maps);
-    let table = <crate::tempopb::TraceByIdResponse as crate::tempopb::Tabled>::TABLE;
+    let table = <crate::tempopb::TraceByIdResponse as crate::tempopb::HasSchema>::TABLE;
     assert_eq!(write(table, &response, Dialect::Tempo, &mut Vec::new()), Ok(()));
 }

@@ -5,7 +5,7 @@ use super::common::v1::{AnyValue, ArrayValue, KeyValue};
 use super::*;
 use crate::schema;
 
-fn check<M: Tabled + Default + PartialEq>(message: M, expected: &str) {
+fn check<M: HasSchema + Default + PartialEq>(message: M, expected: &str) {
     assert_eq!(String::from_utf8(to_json(&message)).unwrap(), expected);
     assert!(
         from_json::<M>(expected.as_bytes()).unwrap() == message,

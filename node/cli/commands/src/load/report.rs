@@ -1,6 +1,6 @@
 //! Counts the receiver's responses during a run, and reports the totals.
 //!
-//! Owns [`Tally`] (shared by all senders) and [`Report`].
+//! Owns [`LoadTotals`] (shared by all senders) and [`Report`].
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ const BUCKETS: usize = 64 * STEPS;
 
 /// Running totals.
 #[derive(Debug)]
-pub struct Tally {
+pub struct LoadTotals {
     acknowledged: AtomicU64,
     rejected: AtomicU64,
     failed: AtomicU64,
@@ -60,7 +60,7 @@ pub struct Report {
     pub last_failure: Option<String>,
 }
 
-impl Default for Tally {
+impl Default for LoadTotals {
     fn default() -> Self {
         Self {
             acknowledged: AtomicU64::default(),
@@ -78,7 +78,7 @@ impl Default for Tally {
     }
 }
 
-impl Tally {
+impl LoadTotals {
     pub(crate) fn count_acknowledged(&self, spans: u64, rejected: u64, bytes: usize, latency: Duration) {
         self.acknowledged
             .fetch_add(spans.saturating_sub(rejected), Ordering::Relaxed);
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn the_report_has_the_counts_and_quantiles_of_known_latencies() {
-        let tally = Tally::default();
+        let tally = LoadTotals::default();
         for millis in 1..=100 {
             tally.count_acknowledged(10, 1, 100, Duration::from_millis(millis));
         }

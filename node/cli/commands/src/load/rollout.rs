@@ -15,7 +15,7 @@ use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::scenarios::Scenario;
 use traffic::template::Templates;
 
-use super::report::{Report, Tally};
+use super::report::{LoadTotals, Report};
 use super::send::unix_nanos;
 use super::{LoadArgs, LoadEnd, Plan};
 use process::cpu_time;
@@ -65,7 +65,7 @@ pub struct RolloutArgs {
     pub hashes: Vec<String>,
 }
 
-pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
+pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, plan: Plan, tally: &Arc<LoadTotals>) -> Report {
     if let Some(requests) = args.rollout.requests {
         scenario.requests_per_second = requests.into();
     }
@@ -78,22 +78,22 @@ pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, plan: Plan, tal
     send_slices(past, record, args, plan, tally).await
 }
 
-pub(super) async fn run_frameworks(args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
+pub(super) async fn run_frameworks(args: &LoadArgs, plan: Plan, tally: &Arc<LoadTotals>) -> Report {
     let record = |start, slice| traffic::frameworks::record(args.seed, start, slice);
     send_slices(BASELINE_NANOS, record, args, plan, tally).await
 }
 
-pub(super) async fn run_queues(args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
+pub(super) async fn run_queues(args: &LoadArgs, plan: Plan, tally: &Arc<LoadTotals>) -> Report {
     let record = |start, slice| traffic::queues::record(args.seed, start, slice);
     send_slices(BASELINE_NANOS, record, args, plan, tally).await
 }
 
-pub(super) async fn run_agents(agents: &mut Agents, args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
+pub(super) async fn run_agents(agents: &mut Agents, args: &LoadArgs, plan: Plan, tally: &Arc<LoadTotals>) -> Report {
     let record = |start, slice| agents.record(start, slice);
     send_slices(BASELINE_NANOS, record, args, plan, tally).await
 }
 
-pub(super) async fn run_company(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> (Report, Totals) {
+pub(super) async fn run_company(args: &LoadArgs, mut plan: Plan, tally: &Arc<LoadTotals>) -> (Report, Totals) {
     let rate = plan.rate.take().unwrap_or(COMPANY_RATE);
     let spans = args
         .spans
@@ -115,7 +115,7 @@ async fn send_slices(
     mut record: impl FnMut(u64, Range<u64>) -> Option<Templates>,
     args: &LoadArgs,
     mut plan: Plan,
-    tally: &Arc<Tally>,
+    tally: &Arc<LoadTotals>,
 ) -> Report {
     let begun = Instant::now();
     let start = unix_nanos().saturating_sub(past);

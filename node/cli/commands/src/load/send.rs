@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
 
-use super::report::Tally;
+use super::report::LoadTotals;
 use super::template::{PREFIX_BYTES, Templates};
 use super::{LoadEnd, Plan, Protocol};
 use crate::connect::Encryption;
@@ -145,7 +145,7 @@ enum Outcome {
 }
 
 /// Sends requests over one connection, several at a time, until the schedule ends.
-pub(crate) async fn connection(plan: Plan, schedule: Arc<Schedule>, tally: Arc<Tally>) {
+pub(crate) async fn connection(plan: Plan, schedule: Arc<Schedule>, tally: Arc<LoadTotals>) {
     let link = Arc::new(Link {
         plan,
         channel: tokio::sync::Mutex::new(None),
@@ -162,7 +162,7 @@ pub(crate) async fn connection(plan: Plan, schedule: Arc<Schedule>, tally: Arc<T
     while senders.join_next().await.is_some() {}
 }
 
-async fn deliver(link: &Link, job: Job, tally: &Tally) {
+async fn deliver(link: &Link, job: Job, tally: &LoadTotals) {
     let begun = Instant::now();
     let mut backoff = BACKOFF;
     loop {

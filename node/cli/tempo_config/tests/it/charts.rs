@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use settings::ByteSize;
-use tempo_config::{Target, Verdict, translate};
+use tempo_config::{KeyTranslation, Target, translate};
 
 use crate::{Translated, keys_with, translated};
 
@@ -34,7 +34,7 @@ fn values_become_a_cluster_and_its_tenants() {
         tenant["spec"]["spanMetrics"],
         json!({"enabled": "Always", "processors": ["span-metrics"]})
     );
-    let unsupported = keys_with(&translation.report, Verdict::Unsupported);
+    let unsupported = keys_with(&translation.report, KeyTranslation::Unsupported);
     assert_eq!(unsupported, ["gateway.basicAuth.enabled", "gateway.basicAuth.password"]);
 }
 
@@ -45,7 +45,7 @@ fn a_setting_that_a_tenant_resource_lacks_is_unsupported() {
         .unwrap()
         .report;
     assert_eq!(
-        keys_with(&report, Verdict::Unsupported),
+        keys_with(&report, KeyTranslation::Unsupported),
         ["overrides>Team_B.eu.read.max_bytes_per_tag_values_query"]
     );
 }
@@ -78,7 +78,7 @@ fn structured_config_replaces_config_which_replaces_values() {
     assert_eq!(settings.log.format, settings::node::LogFormat::Json);
     assert_eq!(settings.query.path_prefix, "/b");
     assert_eq!(
-        keys_with(&report, Verdict::Unnecessary),
+        keys_with(&report, KeyTranslation::Unnecessary),
         ["config>http_api_prefix", "server.logLevel"]
     );
 }
@@ -107,10 +107,10 @@ fn a_copied_template_keeps_the_branch_in_effect_and_the_charts_defaults() {
         );
         assert_eq!(settings.query.path_prefix.is_empty(), is_on);
         assert!(settings.receivers.jaeger.is_some());
-        assert_eq!(report.count(Verdict::Unsupported), 0, "{report}");
+        assert_eq!(report.count(KeyTranslation::Unsupported), 0, "{report}");
     }
     let report = translated(&config.replace("if .Values", "if not .Values"), None).report;
-    assert!(keys_with(&report, Verdict::Unsupported).contains(&"config"));
+    assert!(keys_with(&report, KeyTranslation::Unsupported).contains(&"config"));
     assert!(
         report
             .notes
@@ -144,12 +144,15 @@ fn a_key_that_clients_would_miss_is_unsupported() {
         "search_enabled: false",
     ] {
         let report = translate(config, None, Some(Target::Resources)).unwrap().report;
-        assert_eq!(report.count(Verdict::Unsupported), 1, "{config}");
+        assert_eq!(report.count(KeyTranslation::Unsupported), 1, "{config}");
     }
     let usual =
         "service: {type: ClusterIP}\ntraces: {kafka: {}}\nqueryFrontend: {config: {search: {duration_slo: 0s}}}";
     assert_eq!(
-        translate(usual, None, None).unwrap().report.count(Verdict::Unsupported),
+        translate(usual, None, None)
+            .unwrap()
+            .report
+            .count(KeyTranslation::Unsupported),
         0
     );
 }

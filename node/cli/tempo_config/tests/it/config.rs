@@ -3,7 +3,7 @@
 use serde_json::json;
 use settings::span_metrics::processors::Processor;
 use settings::{ByteSize, Period};
-use tempo_config::{Error, Verdict, translate};
+use tempo_config::{Error, KeyTranslation, translate};
 
 use crate::{Translated, keys_with, translated};
 
@@ -14,7 +14,7 @@ const OVERRIDES: &str = include_str!("../../testdata/overrides.yaml");
 fn a_file_with_overrides_becomes_settings() {
     let Translated { settings, report, .. } = translated(CONFIG, Some(OVERRIDES));
     assert_eq!(
-        keys_with(&report, Verdict::Unsupported),
+        keys_with(&report, KeyTranslation::Unsupported),
         ["distributor.receivers.kafka.topic"]
     );
     let addresses = settings.listen.addresses().map(|(_, _, address)| address.to_string());
@@ -51,7 +51,7 @@ fn the_wildcard_replaces_the_defaults() {
     assert_eq!(settings.limits.defaults.trace_bytes_max, ByteSize(7000));
     assert_eq!(settings.limits.defaults.ingest_rate, None);
     assert!(!settings.span_metrics.of("any").makes_any());
-    assert!(keys_with(&report, Verdict::Unnecessary).contains(&"overrides.defaults.ingestion.rate_limit_bytes"));
+    assert!(keys_with(&report, KeyTranslation::Unnecessary).contains(&"overrides.defaults.ingestion.rate_limit_bytes"));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn a_value_that_cannot_be_used_is_unsupported() {
         "tenants: {shop: {max_bytes_per_trace: 1}}",
     ] {
         let Translated { report, yaml, .. } = translated(config, None);
-        assert_eq!(report.count(Verdict::Unsupported), 1, "{config}");
+        assert_eq!(report.count(KeyTranslation::Unsupported), 1, "{config}");
         assert_eq!(yaml, translated("target: all", None).yaml, "{config}");
     }
 }
@@ -200,7 +200,7 @@ metrics_generator:
         Vec::from_iter(settings.span_metrics.remote_write[0].header_files.keys()),
         ["X-B"]
     );
-    assert_eq!(report.count(Verdict::Unsupported), 4, "{report}");
+    assert_eq!(report.count(KeyTranslation::Unsupported), 4, "{report}");
 }
 
 #[test]
@@ -214,7 +214,7 @@ overrides: {max_bytes_per_trace: 50000000}";
     assert_eq!(query.trace_timeout, Period::secs(10));
     assert_eq!(settings.listen.request_bytes_max, ByteSize::mib(100));
     assert_eq!(limits.trace_spans_max, 500_000);
-    assert_eq!(report.count(Verdict::Translated), 4, "{report}");
+    assert_eq!(report.count(KeyTranslation::Translated), 4, "{report}");
 }
 
 #[test]

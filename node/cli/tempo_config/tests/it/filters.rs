@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use serde_json::json;
 use settings::span_metrics::processors::{FilterPolicy, MatchType, PolicyAttribute, PolicyMatch, PolicyValue};
-use tempo_config::Verdict;
+use tempo_config::KeyTranslation;
 
 use crate::translated;
 
@@ -88,7 +88,7 @@ proptest! {
     fn the_same_spans_are_counted(policies in prop::collection::vec(policy(), 1..5)) {
         let config = json!({"metrics_generator": {"processor": {"span_metrics": {"filter_policies": policies}}}});
         let result = translated(&config.to_string(), None);
-        prop_assert_eq!(result.report.count(Verdict::Translated), 1);
+        prop_assert_eq!(result.report.count(KeyTranslation::Translated), 1);
         let ours = result.settings.span_metrics.defaults.span_metrics.filter_policies;
         for span in 0..1 << ATTRIBUTES {
             prop_assert_eq!(counts_in_vivace(&ours, span), counts_in_tempo(&policies, span), "span {:04b}", span);

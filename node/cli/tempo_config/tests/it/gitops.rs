@@ -1,7 +1,7 @@
 //! Values within Flux's HelmRelease and Argo CD's Application.
 
 use serde_json::{Value, json};
-use tempo_config::{Error, RETENTION_LONGEST, Verdict, translate};
+use tempo_config::{Error, KeyTranslation, RETENTION_LONGEST, translate};
 
 use crate::{Translated, keys_with, translated};
 
@@ -80,7 +80,7 @@ fn values_that_lie_elsewhere_are_unsupported_and_shorten_no_retention() {
         ),
     ] {
         let Translated { settings, report, .. } = translated(&text, None);
-        assert_eq!(keys_with(&report, Verdict::Unsupported), [key]);
+        assert_eq!(keys_with(&report, KeyTranslation::Unsupported), [key]);
         assert_eq!(settings.limits.of("shop").retention, RETENTION_LONGEST, "{key}");
     }
 }
@@ -148,7 +148,7 @@ fn an_endpoint_that_is_not_known_never_means_amazon() {
         let Translated { settings, report, .. } = translated(&text, None);
         let endpoint = settings.storage.s3.unwrap().endpoint;
         assert_eq!(endpoint.as_deref(), Some("https://replaceme.invalid"), "{text}");
-        let unsupported = keys_with(&report, Verdict::Unsupported);
+        let unsupported = keys_with(&report, KeyTranslation::Unsupported);
         assert!(unsupported.iter().any(|key| key.contains("s3.endpoint")), "{text}");
     }
     let only_keys_elsewhere = json!([{"name": "keys", "targetPath": "tempo.storage.trace.s3.secret_key"}]);

@@ -11,7 +11,7 @@ mod rates;
 mod retention;
 
 use settings::NodeSettings;
-use tempo_config::{Report, Target, Verdict};
+use tempo_config::{KeyTranslation, Report, Target};
 
 struct Translated {
     settings: NodeSettings,
@@ -28,7 +28,7 @@ fn translated(config: &str, overrides: Option<&str>) -> Translated {
     }
 }
 
-fn keys_with(report: &Report, verdict: Verdict) -> Vec<&str> {
+fn keys_with(report: &Report, verdict: KeyTranslation) -> Vec<&str> {
     let lines = report.lines.iter().filter(|line| line.verdict == verdict);
     lines.map(|line| line.key.as_str()).collect()
 }

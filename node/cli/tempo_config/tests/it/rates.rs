@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use settings::ByteSize;
-use tempo_config::Verdict;
+use tempo_config::KeyTranslation;
 
 use crate::{Translated, keys_with, translated};
 
@@ -51,7 +51,7 @@ fn an_unknown_number_of_distributors_is_unsupported_unless_manifests_have_it() {
     for (limit, megabytes) in [(RATE, 14), ("multitenancy_enabled: true", 210)] {
         let config = format!("memberlist: {{join_members: [a]}}\n{limit}");
         assert_eq!(
-            keys_with(&translated(&config, None).report, Verdict::Unsupported),
+            keys_with(&translated(&config, None).report, KeyTranslation::Unsupported),
             ["overrides.defaults.ingestion.rate_limit_bytes"]
         );
         let pod = json!({"spec": {"containers": [{"args": ["-target=distributor"]}]}});
@@ -63,6 +63,6 @@ fn an_unknown_number_of_distributors_is_unsupported_unless_manifests_have_it() {
         let Translated { settings, report, .. } =
             translated(&manifests.map(|one| one.to_string()).join("\n---\n"), None);
         assert_eq!(settings.limits.defaults.ingest_rate, Some(ByteSize::mb(megabytes)));
-        assert_eq!(report.count(Verdict::Unsupported), 0);
+        assert_eq!(report.count(KeyTranslation::Unsupported), 0);
     }
 }

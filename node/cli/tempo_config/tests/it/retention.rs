@@ -1,7 +1,7 @@
 //! The retention in each of its places and spellings, and where it cannot be read.
 
 use settings::Period;
-use tempo_config::{RETENTION_LONGEST, Verdict};
+use tempo_config::{KeyTranslation, RETENTION_LONGEST};
 
 use crate::{Translated, translated};
 
@@ -113,7 +113,7 @@ fn a_retention_that_cannot_be_read_is_the_longest_and_unsupported() {
     ] {
         let Translated { settings, report, .. } = translated(config, None);
         assert_eq!(settings.limits.defaults.retention, RETENTION_LONGEST, "{config}");
-        assert!(report.count(Verdict::Unsupported) > 0, "{config}");
+        assert!(report.count(KeyTranslation::Unsupported) > 0, "{config}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use model::otlp::{self, Repeated, read_span};
+use model::otlp::{self, RawSpanField, read_span};
 use model::proto::Malformed;
 use prost::Message as _;
 use wire::tempopb;
@@ -39,10 +39,10 @@ fn read(templates: &Templates, copy: u64, base: u64) -> Vec<ParsedSpan> {
             let (mut attributes, mut events, mut links) = (0, 0, 0);
             let view = read_span(span.unwrap(), |repeated| -> Result<(), Malformed> {
                 match repeated {
-                    Repeated::Attribute(_) => attributes += 1,
-                    Repeated::Event(_) => events += 1,
-                    Repeated::Link(_) => links += 1,
-                    Repeated::Unknown(_) | Repeated::Again { .. } => panic!("unknown or duplicate field"),
+                    RawSpanField::Attribute(_) => attributes += 1,
+                    RawSpanField::Event(_) => events += 1,
+                    RawSpanField::Link(_) => links += 1,
+                    RawSpanField::Unknown(_) | RawSpanField::Again { .. } => panic!("unknown or duplicate field"),
                 }
                 Ok(())
             })

@@ -14,7 +14,9 @@ use model::versioned::{DecodeError, each_field, fields_of, find_field, get_u32, 
 use model::{Generation, LogIndex, NodeId, ShardId, TenantId};
 
 use super::command::{Body, RingCommand};
-use super::{HashRange, Lease, NodeRecord, NodeState, RingState, Sealed, ShardMap, ShardRecord, TenantRecord};
+use super::{
+    HashRange, Lease, NodeRecord, NodeState, RingState, SealedGeneration, ShardMap, ShardRecord, TenantRecord,
+};
 
 // A field on each line, as in a .proto file.
 #[rustfmt::skip]
@@ -262,7 +264,7 @@ fn get_map(bytes: &[u8]) -> Result<ShardMap> {
             }
             3 => {
                 let record: schema::Sealed = parse(entry.bytes()?)?;
-                let sealed = Sealed {
+                let sealed = SealedGeneration {
                     range: get_range(record.first_hash, record.last_hash)?,
                     members: get_members(record.members.as_deref())?,
                     last: record.last.map(LogIndex),

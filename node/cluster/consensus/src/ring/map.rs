@@ -68,7 +68,7 @@ impl ShardRecord {
 
 /// A generation that was replaced in the map but may still hold entries that no block covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sealed {
+pub struct SealedGeneration {
     /// The hashes that the generation owned.
     pub range: HashRange,
     /// The nodes that hold its log.
@@ -85,7 +85,7 @@ pub struct ShardMap {
     /// The current generations.
     pub shards: BTreeMap<ShardId, ShardRecord>,
     /// Former generations that queries must still read.
-    pub sealed: BTreeMap<GroupKey, Sealed>,
+    pub sealed: BTreeMap<GroupKey, SealedGeneration>,
     /// The highest generation number used by each shard, including shards that no longer exist.
     pub(crate) newest: BTreeMap<ShardId, Generation>,
 }
@@ -170,7 +170,7 @@ impl ShardMap {
         }
         for (id, old) in &self.shards {
             if next.get(id).is_none_or(|new| new.generation != old.generation) {
-                let sealed = Sealed {
+                let sealed = SealedGeneration {
                     range: old.range,
                     members: old.members.clone(),
                     last: None,

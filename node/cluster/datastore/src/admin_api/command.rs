@@ -9,7 +9,7 @@ use consensus::ring::{Body, NodeRecord, NodeState, RingCommandError};
 use consensus::{ConsensusError, Kind};
 use model::{Generation, NodeId, ShardId};
 use settings::LimitSettings;
-use settings::policy::Written;
+use settings::policy::WrittenLimits;
 use shard::cataloging::catalog_client::CatalogClient as _;
 
 use super::listener::truncated;
@@ -102,9 +102,9 @@ impl Admin {
             .validate()
             .and_then(|()| context::reload::check_rules(&settings, self.context.are_rules_checked))
             .map_err(|problems| CommandError::refused(problems.to_string()))?;
-        self.context.set_limits(Written {
+        self.context.set_limits(WrittenLimits {
             limits: settings.limits,
-            ..Written::default()
+            ..WrittenLimits::default()
         });
         Ok(())
     }

@@ -12,7 +12,7 @@ use model::TenantId;
 use peer::PeerTransport;
 use peer::call::{GetReceived, GetSampling};
 use sampling::records::Senders;
-use sampling::target::Wanted;
+use sampling::target::NodeSampling;
 use serde::{Deserialize, Serialize};
 use usage::Received;
 
@@ -27,7 +27,7 @@ pub(crate) const WARM_AFTER: Duration = Duration::from_secs(70);
 pub(crate) struct NodeReport {
     received: BTreeMap<TenantId, Received>,
     is_warm: bool,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: NodeSampling,
     pub(crate) polling: Vec<(Senders, String)>,
 }
 
@@ -71,7 +71,7 @@ impl Reports {
         // The controllers ask for all tenants.
         if tenants.is_empty() {
             report.is_warm = self.context.clock.monotonic() >= self.started + WARM_AFTER;
-            report.wanted = Wanted::of(&self.context.limits.load());
+            report.wanted = NodeSampling::of(&self.context.limits.load());
             report.polling = self.context.sampler.polling_services();
         }
         report

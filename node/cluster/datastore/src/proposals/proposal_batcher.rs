@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{ConsensusError, Group, Payload, Submitted};
+use consensus::{ConsensusError, Group, Payload, PendingProposal};
 use model::{Clock, NodeId};
 use shard::live::command::ShardCommand;
 use tokio::sync::Semaphore;
@@ -213,7 +213,7 @@ impl Task {
         }
     }
 
-    async fn submit(&mut self, sub_batches: Vec<SubBatch>) -> Result<Submitted<ShardMachine>, WriteError> {
+    async fn submit(&mut self, sub_batches: Vec<SubBatch>) -> Result<PendingProposal<ShardMachine>, WriteError> {
         let stamped_unix_nanos = self.clock.unix_nanos();
         let mut builder = EntryBuilder::default();
         for sub_batch in &sub_batches {
@@ -265,7 +265,7 @@ impl Task {
     }
 }
 
-async fn committed(submitted: Submitted<ShardMachine>) -> Result<(), WriteError> {
+async fn committed(submitted: PendingProposal<ShardMachine>) -> Result<(), WriteError> {
     match tokio::time::timeout(COMMIT_TIMEOUT, submitted.outcome()).await {
         Ok(Ok((_, appended))) if appended.is_sealed => Err(WriteError::Sealed),
         // A flush or another leader has ended the stream. The router sends the sub-batches again.

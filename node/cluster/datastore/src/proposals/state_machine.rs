@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::{Applied, Machine, MachineError, MachineSnapshot, Payload, SnapshotPoint};
+use consensus::{AppliedPosition, Machine, MachineError, MachineSnapshot, Payload, SnapshotPoint};
 use model::LogIndex;
-use shard::live::shard_state::{Appended, Shard};
+use shard::live::shard_state::{AppendResult, Shard};
 use wire::frame::SubBatch;
 
 #[derive(Debug)]
@@ -20,9 +20,9 @@ impl ShardMachine {
 }
 
 impl Machine for ShardMachine {
-    type Response = Appended;
+    type Response = AppendResult;
 
-    fn apply(&mut self, at: Applied, payload: Payload) -> Result<Appended, MachineError> {
+    fn apply(&mut self, at: AppliedPosition, payload: Payload) -> Result<AppendResult, MachineError> {
         let hint = payload.hint::<Vec<SubBatch>>();
         let hint = hint.as_ref().map(|sub_batches| sub_batches.as_slice());
         let applied = match at.is_own {

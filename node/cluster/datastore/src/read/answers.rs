@@ -68,7 +68,7 @@ impl ProgressObserver<search::queries::metrics_query::MetricsAnswer> for Metrics
         if let Ok(answer) =
             MetricsAnswer::of_partial(so_far.partial, &self.plan, self.series_max, so_far.stats, &budget)
         {
-            self.preview.show(match answer.is_cut {
+            self.preview.show(match answer.is_truncated {
                 true => progress,
                 false => MetricsAnswer {
                     unfinished_to,

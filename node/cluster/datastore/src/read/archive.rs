@@ -154,7 +154,7 @@ impl Reader {
             if spans.is_empty() {
                 return Err(absent());
             }
-            if whole.is_cut {
+            if whole.is_truncated {
                 return Err(ApiError::new(
                     Kind::AnswerTooLarge,
                     "the trace is larger than trace_bytes_max",

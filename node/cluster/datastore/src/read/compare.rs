@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{ChangesQuery, CompareQuery, Compared, ScanStats};
+use backend::querier::{ChangesQuery, CompareQuery, ComparedSides, ScanStats};
 use comparison::answer::Answer;
 use comparison::differences::Thresholds;
 use comparison::pods::Inventory;
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::selection::TRACES_MAX;
 use comparison::store::Store;
-use incidents::Detected;
+use incidents::DetectionResult;
 use model::TenantId;
 use model::weight::Schedule;
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ use search::distributed::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::cut::Cut;
+use super::cutoff::RetentionCutoff;
 use super::query_snapshot::QuerySnapshot;
 use super::reader::{CancelOnDrop, Reader};
 
@@ -61,13 +61,18 @@ fn require_complete(stats: ScanStats) -> Result<(), Stop> {
     stats.missing.is_empty().then_some(()).ok_or_else(incomplete)
 }
 
-/// The part of `window` that has not expired. No verdict rests on a cut by a clock that is not trusted.
-fn retained(cut: &Cut, window: TimeRange) -> Result<Option<TimeRange>, Stop> {
+/// The part of `window` that has not expired. No verdict rests on a cutoff by a clock that is not trusted.
+fn retained(cutoff: &RetentionCutoff, window: TimeRange) -> Result<Option<TimeRange>, Stop> {
     require_complete(ScanStats {
-        missing: Vec::from_iter(cut.mark.clone().filter(|_| window.start_unix_nanos < cut.expired_until)),
+        missing: Vec::from_iter(
+            cutoff
+                .mark
+                .clone()
+                .filter(|_| window.start_unix_nanos < cutoff.expired_until),
+        ),
         ..ScanStats::default()
     })?;
-    Ok(cut.clamp(window))
+    Ok(cutoff.clamp(window))
 }
 
 #[derive(Clone)]
@@ -76,7 +81,7 @@ struct Comparison<'a> {
     tenants: &'a [TenantId],
     stored: Vec<Arc<Snapshot>>,
     /// Of each tenant.
-    cuts: Vec<Cut>,
+    cutoffs: Vec<RetentionCutoff>,
     /// Of the tenant that has sampled at the lowest rate.
     ingest_rates: Arc<Schedule>,
     context: QueryContext,
@@ -112,7 +117,12 @@ impl Reader {
             snapshot,
             tenants: &query.tenants,
             stored: self.stored_blocks(&query.tenants),
-            cuts: Vec::from_iter(query.tenants.iter().map(|tenant| self.cut(tenant, TimeRange::ALWAYS))),
+            cutoffs: Vec::from_iter(
+                query
+                    .tenants
+                    .iter()
+                    .map(|tenant| self.cutoff(tenant, TimeRange::ALWAYS)),
+            ),
             ingest_rates: ingest_rates.cloned().unwrap_or_default(),
             context,
             has_outlines: false,
@@ -130,16 +140,16 @@ impl Reader {
         query: &CompareQuery,
     ) -> Result<Answer, ApiError> {
         let outcome = match &query.compared {
-            Compared::Rollout(question) => {
+            ComparedSides::Rollout(question) => {
                 let (store, _cancel) = self.comparison(&snapshot, query, u64::MAX);
                 Box::pin(store.rollout(question, &query.thresholds)).await
             }
-            Compared::Selection(selection) => {
+            ComparedSides::Selection(selection) => {
                 let (mut store, _cancel) = self.comparison(&snapshot, query, query.limits.bytes_max);
                 store.requests_max = TRACES_MAX;
                 let mut selection = selection.clone();
-                let cut = self.shared_cut(&query.tenants, selection.window);
-                match retained(&cut, selection.window) {
+                let cutoff = self.shared_cutoff(&query.tenants, selection.window);
+                match retained(&cutoff, selection.window) {
                     Ok(Some(window)) => selection.window = window,
                     Ok(None) => return Ok(Answer::inconclusive("the spans of this time have expired")),
                     Err(stop) => return stop.into_answer(),
@@ -172,15 +182,15 @@ impl Reader {
         query: &ChangesQuery,
         watch: Watch,
         deadline: Instant,
-    ) -> Result<Detected, ApiError> {
+    ) -> Result<DetectionResult, ApiError> {
         let (mut store, _cancel) = self.comparison(&snapshot, query, u64::MAX);
-        store.cuts.fill(Cut::default());
+        store.cutoffs.fill(RetentionCutoff::default());
         store.context.cpu_account = TenantId::new(DETECTION_ACCOUNT).ok();
         let partial_reads = Arc::clone(store.partial_reads.insert(Arc::default()));
         let mut traces = store.clone();
         traces.deadline = Some(deadline);
         match Box::pin(watch.advance(&store, &traces, query.compared.end_unix_nanos)).await {
-            Ok(run) => Ok(Detected {
+            Ok(run) => Ok(DetectionResult {
                 run,
                 missing: partial_reads.lock().first().map(Reason::to_string),
             }),
@@ -202,10 +212,10 @@ impl Store for Comparison<'_> {
         if self.has_outlines {
             context.view = context.view.map(|view| Arc::new(view.with_outlines()));
         }
-        for (tenant, cut) in self.tenants.iter().zip(&self.cuts) {
+        for (tenant, cutoff) in self.tenants.iter().zip(&self.cutoffs) {
             for scan in scans {
                 let mut scan = scan.clone();
-                let Some(window) = retained(cut, scan.window)? else {
+                let Some(window) = retained(cutoff, scan.window)? else {
                     continue;
                 };
                 scan.window = window;
@@ -247,7 +257,7 @@ impl Store for Comparison<'_> {
             plan.exact = Some(plan.used_steps());
         }
         let plan = CountsPlan { plan, filter };
-        let counting = Box::pin(self.snapshot.counts(self.tenants, &self.cuts, &plan, &self.context));
+        let counting = Box::pin(self.snapshot.counts(self.tenants, &self.cutoffs, &plan, &self.context));
         let (mut counts, mut stats) = self.in_time(counting).await??;
         // Older blocks without names only shorten the baseline. An erasure or an upgrade must not stop the alert.
         stats.missing.retain(|reason| !reason.leaves_counts_usable());
@@ -295,8 +305,8 @@ impl Comparison<'_> {
 
     async fn rollout(&self, question: &Question, thresholds: &Thresholds) -> Result<Answer, Stop> {
         let (mut inventory, filter) = (Inventory::default(), question.new.filter());
-        for (tenant, cut) in self.tenants.iter().zip(&self.cuts) {
-            let Some(window) = retained(cut, question.window)? else {
+        for (tenant, cutoff) in self.tenants.iter().zip(&self.cutoffs) {
+            let Some(window) = retained(cutoff, question.window)? else {
                 continue;
             };
             let step = RemotePlan::Pods(window, filter.cloned());

@@ -12,28 +12,28 @@ use search::context::QueryContext;
 use search::distributed::remote_plan::RemotePlan;
 use search::queries::request_counts;
 
-use super::cut::Cut;
+use super::cutoff::RetentionCutoff;
 use super::query_snapshot::QuerySnapshot;
 use super::reader::Reader;
 
 impl QuerySnapshot<'_> {
     /// The counts of the tenants together, stored and live, under the context's view. They stay charged to its budget. Each tenant's
-    /// are without the steps that its cut takes.
+    /// are without the steps that its cutoff takes.
     pub(super) async fn counts(
         &self,
         tenants: &[TenantId],
-        cuts: &[Cut],
+        cutoffs: &[RetentionCutoff],
         plan: &CountsPlan,
         context: &QueryContext,
     ) -> Result<(Counts, ScanStats), ApiError> {
         let (mut sum, mut stats) = (Counts::default(), ScanStats::default());
-        for (tenant, cut) in tenants.iter().zip(cuts) {
+        for (tenant, cutoff) in tenants.iter().zip(cutoffs) {
             let (mut plan, mut first_step) = (plan.clone(), 0);
-            if cut.expired_until > *plan.plan.unix_nanos().start() {
-                stats.missing.extend(cut.mark.clone());
-                match plan.plan.shortened_to(cut.expired_until) {
+            if cutoff.expired_until > *plan.plan.unix_nanos().start() {
+                stats.missing.extend(cutoff.mark.clone());
+                match plan.plan.shortened_to(cutoff.expired_until) {
                     Some(shortened) => plan.plan = shortened,
-                    None => first_step = plan.plan.first_step_after(cut.expired_until - 1),
+                    None => first_step = plan.plan.first_step_after(cutoff.expired_until - 1),
                 }
             }
             let snapshot = self.step(tenant, &RemotePlan::Counts(plan.clone()), context).await?;
@@ -80,12 +80,12 @@ impl Reader {
             start_unix_nanos,
             end_unix_nanos,
         };
-        let cuts = Vec::from_iter(query.tenants.iter().map(|tenant| self.cut(tenant, window)));
+        let cutoffs = Vec::from_iter(query.tenants.iter().map(|tenant| self.cutoff(tenant, window)));
         let plan = CountsPlan {
             plan,
             filter: query.filter.clone(),
         };
-        let (counts, mut stats) = snapshot.counts(&query.tenants, &cuts, &plan, &context).await?;
+        let (counts, mut stats) = snapshot.counts(&query.tenants, &cutoffs, &plan, &context).await?;
         stats
             .missing
             .extend(self.sampling_estimates(&query.tenants, window, &query.view));

@@ -50,14 +50,14 @@ impl Reader {
     }
 
     pub(super) async fn run_export(&self, query: ExportQuery, sink: Sender<Bytes>) -> Result<(), ApiError> {
-        let cut = self.cut(&query.tenant, query.window);
-        if let Some(mark) = cut.mark {
+        let cutoff = self.cutoff(&query.tenant, query.window);
+        if let Some(mark) = cutoff.mark {
             return Err(ApiError::new(
                 Kind::Unavailable,
                 format!("the export is incomplete: {mark}"),
             ));
         }
-        let Some(window) = cut.clamp(query.window) else {
+        let Some(window) = cutoff.clamp(query.window) else {
             return Ok(());
         };
         // The client's pace bounds an export's cost in a second, and its window the whole.

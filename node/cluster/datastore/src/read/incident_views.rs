@@ -14,7 +14,7 @@ use incidents::{Listing, Ownership, Record, ServiceName};
 use query::counting::CountsPlan;
 use query::reason::Code;
 
-use super::cut::Cut;
+use super::cutoff::RetentionCutoff;
 use super::query_snapshot::{QuerySnapshot, Steps};
 use super::reader::Reader;
 
@@ -122,7 +122,7 @@ impl Reader {
         let tenants = std::slice::from_ref(&query.tenant);
         // The counts only decide who owns a record, which may be open for longer than the retention.
         let (uncut, counted) = (
-            &[Cut::default()],
+            &[RetentionCutoff::default()],
             &CountsPlan {
                 plan: plan.clone(),
                 filter: None,

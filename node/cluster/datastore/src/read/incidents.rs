@@ -8,11 +8,11 @@ use backend::api_error::{ApiError, Kind};
 use backend::querier::{
     ChangesQuery, Consistency, CountsQuery, IncidentsQuery, Querier as _, TraceQuery, TraceSources, budget_limits,
 };
-use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Plan, Scanning};
+use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Plan, ScanPolicy};
 use error_groups::History;
 use futures::future::BoxFuture;
 use incidents::warnings::{self, FilterCheck, KnownService};
-use incidents::{Detected, ErrorTables, Host, Listing, Notifier, Policy, ROUND, Sender};
+use incidents::{DetectionResult, ErrorTables, Host, Listing, Notifier, Policy, ROUND, Sender};
 use model::Clock as _;
 use model::{TenantId, TraceId};
 use root_causes::{Question, REQUESTS_MAX, Watch};
@@ -156,7 +156,7 @@ impl Reader {
         listing
             .incidents
             .retain(|record| record.end.is_none_or(|end| end >= retained_from));
-        if let Some(mark) = self.mark_of_cut().filter(|_| listing.incidents.len() < listed) {
+        if let Some(mark) = self.mark_of_cutoff().filter(|_| listing.incidents.len() < listed) {
             listing
                 .detection
                 .get_or_insert_default()
@@ -179,7 +179,7 @@ impl Reader {
             step_minutes: HOUR_MINUTES,
             steps: (self.incidents.now().saturating_sub(since) / 3_600) as u32 + 2,
             breakdowns: vec![Breakdown::Errors],
-            scanning: Scanning::Least,
+            scanning: ScanPolicy::Least,
             ..Plan::everything()
         };
         let count = async |plan: Plan| {
@@ -301,7 +301,7 @@ impl Host for Reader {
         tenant: &'a TenantId,
         watch: Watch,
         patience: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Detected>> {
+    ) -> BoxFuture<'a, anyhow::Result<DetectionResult>> {
         Box::pin(async move {
             let now_unix_nanos = self.node_context.cluster_clock.unix_nanos();
             let query = ChangesQuery {

@@ -14,7 +14,7 @@ use super::query_snapshot::QuerySnapshot;
 use backend::api_error::ApiError;
 use backend::querier::ScanStats;
 
-/// The links of the query `text`, each tenant's [`query::links::Resolved::outside`], and the cost of following them. The
+/// The links of the query `text`, each tenant's [`query::links::ResolvedLinks::outside`], and the cost of following them. The
 /// statistics report the bounds that were met.
 pub(super) async fn follow(
     (text, window): (&str, TimeRange),

@@ -15,16 +15,16 @@ use std::time::Duration;
 use catalog::GroupKey;
 use consensus::ring::RingView;
 use futures::future::join_all;
-use lifecycle::Hiding;
+use lifecycle::HiddenTraces;
 use model::{LogIndex, NodeId, TenantId, TraceId};
 use search::context::QueryContext;
 use search::distributed::live_scan::{LiveResult, LiveScanResponse};
-use search::distributed::remote_plan::{Hidden, RemotePlan};
+use search::distributed::remote_plan::{HiddenTraceList, RemotePlan};
 use search::distributed::scan_request::{Pin, ScanQuery, ScanRequest, Tails};
 use tokio::time::Instant;
 
 use super::live_tails::{LiveGeneration, LogBound};
-use super::query_snapshot::{LeaderPin, Pinning};
+use super::query_snapshot::{LeaderPin, QueryPins};
 use super::reader::Reader;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::Consistency;
@@ -45,7 +45,7 @@ pub(super) struct LiveScans<'a> {
     tenant: &'a TenantId,
     consistency: Consistency,
     plan: &'a RemotePlan,
-    hiding: &'a Hiding,
+    hiding: &'a HiddenTraces,
     context: &'a QueryContext,
     results: Vec<Scanned>,
     /// Leaders found during this query. They override a local replica's opinion, which may be outdated.
@@ -78,7 +78,7 @@ impl<'a> LiveScans<'a> {
         tenant: &'a TenantId,
         consistency: Consistency,
         plan: &'a RemotePlan,
-        hiding: &'a Hiding,
+        hiding: &'a HiddenTraces,
         context: &'a QueryContext,
     ) -> Self {
         Self {
@@ -99,7 +99,7 @@ impl<'a> LiveScans<'a> {
     pub(super) fn next_round(
         &mut self,
         ring: &RingView,
-        pinning: Option<&Pinning>,
+        pinning: Option<&QueryPins>,
         generations: &mut Vec<LiveGeneration>,
     ) -> Option<Round> {
         let tails = &self.reader.tails;
@@ -145,7 +145,7 @@ impl<'a> LiveScans<'a> {
     pub(super) async fn run(
         &mut self,
         ring: &RingView,
-        pinning: Option<&Pinning>,
+        pinning: Option<&QueryPins>,
         round: &Round,
     ) -> Result<bool, ApiError> {
         let (mut pins, mut asking) = (Vec::new(), Vec::new());
@@ -214,7 +214,7 @@ impl<'a> LiveScans<'a> {
             tenant: self.tenant.clone(),
             limits: *self.context.budget.limits(),
             view: self.context.view.clone(),
-            hidden: Hidden::of(&self.hiding.traces, &self.hiding.rules, is_in_ranges),
+            hidden: HiddenTraceList::of(&self.hiding.traces, &self.hiding.rules, is_in_ranges),
             plan: self.plan.clone(),
         };
         let mut confirmed_at = Instant::now();

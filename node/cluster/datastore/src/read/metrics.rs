@@ -96,8 +96,8 @@ impl Reader {
         } else {
             Steps::One
         };
-        let cut = self.shared_cut(&query.tenants, query.plan.widest_window());
-        let plan = match cut.expired_until {
+        let cutoff = self.shared_cutoff(&query.tenants, query.plan.widest_window());
+        let plan = match cutoff.expired_until {
             0 => Some(Arc::clone(&query.plan)),
             until => query.plan.since(until).map(Arc::new),
         };
@@ -109,8 +109,8 @@ impl Reader {
             }
             None => Measurement::default(),
         };
-        let is_cut = cut.expired_until > query.plan.intervals().window().start_unix_nanos;
-        stats.missing.extend(cut.mark.filter(|_| is_cut));
+        let is_truncated = cutoff.expired_until > query.plan.intervals().window().start_unix_nanos;
+        stats.missing.extend(cutoff.mark.filter(|_| is_truncated));
         if query.plan.extrapolates() {
             let window = query.plan.widest_window();
             stats

@@ -16,7 +16,7 @@ use std::time::Duration;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::Consistency;
 use catalog::GroupKey;
-use lifecycle::Hiding;
+use lifecycle::HiddenTraces;
 use model::{NodeId, TenantId};
 use parking_lot::Mutex;
 use peer::call::LiveScan;
@@ -49,11 +49,11 @@ pub(super) struct PinnedLeaders {
     /// The state of the ring that the pins belong to.
     pub(super) ring: View,
     pub(super) pins: Vec<LeaderPin>,
-    pub(super) hiding: Hiding,
+    pub(super) hiding: HiddenTraces,
 }
 
 /// The pins of one attempt at a query. Dropping it releases them.
-pub(super) struct Pinning {
+pub(super) struct QueryPins {
     tails: Arc<LiveTails>,
     /// Whether later steps may need any generation.
     pub(super) covers_all: bool,
@@ -63,7 +63,7 @@ pub(super) struct Pinning {
     asked: Mutex<Vec<(NodeId, u64)>>,
 }
 
-impl Pinning {
+impl QueryPins {
     pub(super) fn mirrors(&self, key: GroupKey) -> bool {
         self.mirrored.as_ref().is_none_or(|mirrored| mirrored.contains(&key))
     }
@@ -75,7 +75,7 @@ impl Pinning {
     }
 }
 
-impl Drop for Pinning {
+impl Drop for QueryPins {
     fn drop(&mut self) {
         for (node, id) in self.asked.get_mut().drain(..) {
             let peers = self.tails.peers.clone().filter(|_| node != self.tails.ring.node());
@@ -102,7 +102,7 @@ pub(super) struct QuerySnapshot<'a> {
     reader: &'a Reader,
     consistency: Consistency,
     /// `None` for a query of one step.
-    pinning: Option<Pinning>,
+    pinning: Option<QueryPins>,
     kept: Mutex<HashMap<TenantId, Arc<Kept>>>,
     /// The generations whose leaders have failed a later step.
     lost: Mutex<BTreeSet<GroupKey>>,
@@ -125,7 +125,7 @@ impl Reader {
         consistency: Consistency,
         context: &QueryContext,
     ) -> Result<Arc<Snapshot>, ApiError> {
-        let pinning = Pinning {
+        let pinning = QueryPins {
             tails: Arc::clone(&self.tails),
             covers_all: true,
             mirrored: None,
@@ -148,7 +148,7 @@ impl Reader {
             let snapshot = Arc::new(QuerySnapshot {
                 reader: self,
                 consistency,
-                pinning: is_pinned.then(|| Pinning {
+                pinning: is_pinned.then(|| QueryPins {
                     tails: Arc::clone(&self.tails),
                     covers_all: steps == Steps::Several,
                     mirrored: (attempt < MIRRORING_ATTEMPT).then(|| mirrored.clone()),

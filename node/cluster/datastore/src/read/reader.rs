@@ -240,13 +240,13 @@ impl Reader {
         let (context, _cancel) = self.distributed_context(&query.tenants, query.view.clone(), query.limits, helpers);
         let (mut stats, mut outside) = (ScanStats::default(), vec![Vec::new(); query.tenants.len()]);
         let asked_window = query.plan.request().window;
-        let cuts = Vec::from_iter(query.tenants.iter().map(|tenant| self.cut(tenant, asked_window)));
-        let retained_from = Vec::from_iter(cuts.iter().map(|cut| cut.unix_nanos));
-        let marks = Vec::from_iter(cuts.iter().filter_map(|cut| cut.mark.clone()).take(1));
-        let Some(window) = cuts
+        let cutoffs = Vec::from_iter(query.tenants.iter().map(|tenant| self.cutoff(tenant, asked_window)));
+        let retained_from = Vec::from_iter(cutoffs.iter().map(|cutoff| cutoff.unix_nanos));
+        let marks = Vec::from_iter(cutoffs.iter().filter_map(|cutoff| cutoff.mark.clone()).take(1));
+        let Some(window) = cutoffs
             .iter()
-            .min_by_key(|cut| cut.unix_nanos)
-            .and_then(|cut| cut.clamp(asked_window))
+            .min_by_key(|cutoff| cutoff.unix_nanos)
+            .and_then(|cutoff| cutoff.clamp(asked_window))
         else {
             stats.missing = marks;
             return Ok(SearchAnswer {
@@ -254,8 +254,8 @@ impl Reader {
                 ..SearchAnswer::default()
             });
         };
-        let is_cut = window != asked_window;
-        if is_cut {
+        let is_truncated = window != asked_window;
+        if is_truncated {
             query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).in_window(window));
         }
         if query.plan.follows_links() {
@@ -274,7 +274,10 @@ impl Reader {
         drop(snapshots);
         for (at, (tenant, mut traces)) in query.tenants.iter().zip(outside).enumerate() {
             let earlier = query.plan.still_running(self.node_context.cluster_clock.unix_nanos());
-            if let Some(earlier) = earlier.filter(|_| !is_cut && page.has_room_for_earlier()).map(Arc::new) {
+            if let Some(earlier) = earlier
+                .filter(|_| !is_truncated && page.has_room_for_earlier())
+                .map(Arc::new)
+            {
                 let snapshot = snapshot
                     .step(tenant, &RemotePlan::Search(Arc::clone(&earlier)), &context)
                     .await?;
@@ -309,7 +312,7 @@ impl Reader {
         }
         page.retain_since(&retained_from);
         let page = page.finish();
-        // A full page of the newest traces would have none from before the cut anyway.
+        // A full page of the newest traces would have none from before the cutoff anyway.
         if page.next.is_none() || query.plan.order() != Order::Newest {
             stats.missing.extend(marks);
         }
@@ -503,7 +506,10 @@ impl Querier for Reader {
         Box::pin(self.list_saved(request))
     }
 
-    fn change_saved_work(&self, request: saved::ChangeRequest) -> BoxFuture<'_, Result<saved::Changed, ApiError>> {
+    fn change_saved_work(
+        &self,
+        request: saved::ChangeRequest,
+    ) -> BoxFuture<'_, Result<saved::ChangedRecord, ApiError>> {
         Box::pin(self.change_saved(request))
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
-use lifecycle::{ArchiveMatches, Hiding, Host, List};
+use lifecycle::{ArchiveMatches, HiddenTraces, Host, List};
 use model::{Clock, TenantId, TraceId};
 use query::budget::{Budget, Limits};
 use search::context::QueryContext;
@@ -157,7 +157,7 @@ impl Host for Reader {
     ) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
         let plan = rules.remote_plan(target, &self.ring.view());
         Box::pin(async move {
-            let (nothing, context) = (Hiding::default(), self.background_context());
+            let (nothing, context) = (HiddenTraces::default(), self.background_context());
             let snapshot = self.take_snapshot(tenant, Consistency::Strict, plan.as_ref(), &nothing, None, &context);
             Ok(snapshot.await.map_err(anyhow::Error::msg)?.0)
         })

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use admin_protocol::feature_level::SAVED_WORK;
 use backend::api_error::{ApiError, Kind};
-use backend::saved::{Change, ChangeRequest, Changed, ListRequest, Listing, Wanted, is_visible};
+use backend::saved::{Change, ChangeRequest, ChangedRecord, ListRequest, Listing, ListingFilter, is_visible};
 use bytes::Bytes;
 use model::TenantId;
 use peer::call::{CallError, ChangeSavedWork};
@@ -145,8 +145,8 @@ impl Reader {
         let is_confirmed = self.tails.confirm_ring(request.consistency).await.is_none();
         let marker = Marker::in_ring(&self.ring.ring_view().state, tenant);
         let may_have_any = marker.is_some_and(|marker| match wanted {
-            Wanted::Trace(trace) => marker.may_have(*trace),
-            Wanted::Queries | Wanted::Traces => true,
+            ListingFilter::Trace(trace) => marker.may_have(*trace),
+            ListingFilter::Queries | ListingFilter::Traces => true,
         });
         let mut listing = Listing::default();
         if is_confirmed && !may_have_any {
@@ -156,15 +156,15 @@ impl Reader {
             queries, mut traces, ..
         } = self.current_index(tenant).await?;
         match wanted {
-            Wanted::Queries => {
+            ListingFilter::Queries => {
                 listing.queries = queries;
                 listing
                     .queries
                     .retain(|query| is_visible(query.view.as_ref(), view.as_ref()));
                 return Ok(listing);
             }
-            Wanted::Trace(wanted) => traces.retain(|trace| trace.trace_id == wanted.to_string()),
-            Wanted::Traces => {}
+            ListingFilter::Trace(wanted) => traces.retain(|trace| trace.trace_id == wanted.to_string()),
+            ListingFilter::Traces => {}
         }
         traces.retain(|trace| is_visible(trace.view.as_ref(), view.as_ref()));
         traces.reverse();
@@ -173,7 +173,7 @@ impl Reader {
     }
 
     /// Makes a change here or at the ring's leader. A change whose outcome is unknown is not sent again.
-    pub(super) async fn change_saved(&self, request: ChangeRequest) -> Result<Changed, ApiError> {
+    pub(super) async fn change_saved(&self, request: ChangeRequest) -> Result<ChangedRecord, ApiError> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while Instant::now() < deadline {
             if self.ring.group().is_leader() {
@@ -223,7 +223,7 @@ impl Reader {
         Err(ApiError::new(Kind::Forbidden, message))
     }
 
-    async fn change_here(&self, request: ChangeRequest) -> Result<Changed, ApiError> {
+    async fn change_here(&self, request: ChangeRequest) -> Result<ChangedRecord, ApiError> {
         self.check_level()?;
         let ChangeRequest { tenant, .. } = &request;
         let editor = Editor {
@@ -232,7 +232,7 @@ impl Reader {
             now: self.unix_seconds(),
         };
         let new_id = format!("{:016x}", rand::random::<u64>());
-        let seen = |id, revision| Changed { id, revision };
+        let seen = |id, revision| ChangedRecord { id, revision };
         let mut copy = None;
         if let Change::ArchiveTrace { trace_id, .. } = &request.change {
             copy = Some(self.copy_of_stored(tenant, trace_id, &request.grants).await?);

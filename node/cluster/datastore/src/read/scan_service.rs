@@ -14,7 +14,7 @@ use bytes::Bytes;
 use model::{LogIndex, TenantId, TraceId};
 use query::codec::encode;
 use search::distributed::live_scan::LiveScanResponse;
-use search::distributed::remote_plan::Hidden;
+use search::distributed::remote_plan::HiddenTraceList;
 use search::distributed::remote_scan::RemoteScanResponse;
 use search::distributed::scan_request::{Pin, RowGroups, ScanQuery, ScanRequest, Tails};
 use search::snapshot::Snapshot;
@@ -159,10 +159,10 @@ impl Reader {
     }
 
     /// The traces that a request hides, and why some may be lacking. `None`: this node does not know them yet.
-    fn hidden(&self, tenant: &TenantId, hidden: &Hidden) -> Option<(Arc<[TraceId]>, Option<String>)> {
+    fn hidden(&self, tenant: &TenantId, hidden: &HiddenTraceList) -> Option<(Arc<[TraceId]>, Option<String>)> {
         match hidden {
-            Hidden::Listed(traces) => Some((traces.as_slice().into(), None)),
-            Hidden::FoundBy(rules) => {
+            HiddenTraceList::Listed(traces) => Some((traces.as_slice().into(), None)),
+            HiddenTraceList::FoundBy(rules) => {
                 let hiding = self.erasures.found_by(tenant, rules)?;
                 Some((hiding.traces, hiding.gap))
             }

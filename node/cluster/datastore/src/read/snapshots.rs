@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::ring::RingView;
-use lifecycle::Hiding;
+use lifecycle::HiddenTraces;
 use model::TenantId;
 use search::context::QueryContext;
 use search::distributed::live_scan::ScannedTails;
@@ -23,7 +23,7 @@ use shard::cataloging::catalog_client::CatalogClient as _;
 
 use super::live_scans::LiveScans;
 use super::live_tails::LiveGeneration;
-use super::query_snapshot::{PinnedLeaders, Pinning};
+use super::query_snapshot::{PinnedLeaders, QueryPins};
 use super::reader::Reader;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::Consistency;
@@ -55,7 +55,7 @@ impl Reader {
         tenant: &TenantId,
         consistency: Consistency,
         plan: Option<&RemotePlan>,
-        pinning: Option<&Pinning>,
+        pinning: Option<&QueryPins>,
         context: &QueryContext,
     ) -> Result<(Snapshot, Option<PinnedLeaders>), ApiError> {
         let limits = &self.node_context.limits;
@@ -106,8 +106,8 @@ impl Reader {
         tenant: &TenantId,
         consistency: Consistency,
         plan: Option<&RemotePlan>,
-        hiding: &Hiding,
-        pinning: Option<&Pinning>,
+        hiding: &HiddenTraces,
+        pinning: Option<&QueryPins>,
         context: &QueryContext,
     ) -> Result<(Snapshot, Option<PinnedLeaders>), ApiError> {
         let unconfirmed = self.tails.confirm_ring(consistency).await;

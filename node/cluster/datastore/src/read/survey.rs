@@ -8,16 +8,16 @@ use comparison::scan::Stride;
 use search::distributed::remote_plan::RemotePlan;
 use surveys::{SPANS_PER_SCAN, Surveyor};
 
-use super::cut::Cut;
+use super::cutoff::RetentionCutoff;
 use super::query_snapshot::QuerySnapshot;
 use super::reader::Reader;
 
 /// Each scan reads eight times as much as the one before it.
 const SCANS_MAX: usize = 3;
 
-fn marked(cut: &Cut) -> ScanStats {
+fn marked(cutoff: &RetentionCutoff) -> ScanStats {
     ScanStats {
-        missing: Vec::from_iter(cut.mark.clone()),
+        missing: Vec::from_iter(cutoff.mark.clone()),
         ..ScanStats::default()
     }
 }
@@ -34,11 +34,11 @@ impl Reader {
             query.limits,
         );
         let mut survey = query.survey.clone();
-        let cut = self.shared_cut(&query.tenants, survey.window);
-        let Some(window) = cut.clamp(survey.window) else {
+        let cutoff = self.shared_cutoff(&query.tenants, survey.window);
+        let Some(window) = cutoff.clamp(survey.window) else {
             return Ok(SurveyAnswer {
                 found: Surveyor::new(survey).answer(),
-                stats: marked(&cut),
+                stats: marked(&cutoff),
             });
         };
         survey.window = window;
@@ -50,7 +50,7 @@ impl Reader {
         let mut scans = 0;
         loop {
             let surveyor = Arc::new(Surveyor::new(survey.clone()));
-            let mut stats = marked(&cut);
+            let mut stats = marked(&cutoff);
             for spans in snapshot
                 .steps(&query.tenants, RemotePlan::Survey(survey.clone()), &context)
                 .await?

@@ -17,7 +17,7 @@ use query::tags::{TagNames, TagValues};
 use search::context::QueryContext;
 use search::distributed::remote_plan::{RemotePlan, TagLookup};
 use search::execute::executor::ProgressObserver;
-use search::execute::scan::Scanned;
+use search::execute::scan::ScanResult;
 
 use super::reader::{Helpers, Reader};
 use backend::api_error::ApiError;
@@ -43,9 +43,9 @@ impl Reader {
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
-            let cut = self.cut(tenant, window);
-            stats.missing.extend(cut.mark.clone());
-            let Some(window) = cut.clamp(window) else { continue };
+            let cutoff = self.cutoff(tenant, window);
+            stats.missing.extend(cutoff.mark.clone());
+            let Some(window) = cutoff.clamp(window) else { continue };
             let lookup = TagLookup::new(window, query.filter.as_ref(), query.names_max);
             let plan = RemotePlan::TagNames(lookup.clone(), scopes.clone());
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
@@ -69,17 +69,17 @@ impl Reader {
             sum: Mutex::new(TagValues::new(query.values_max)),
             merge: |values, parts| {
                 parts.into_iter().for_each(|part| values.merge(part));
-                // `is_cut` sorts the values: once here, instead of in each copy.
-                values.is_cut();
+                // `is_truncated` sorts the values: once here, instead of in each copy.
+                values.is_truncated();
             },
             answer: Box::new(move |values, stats| values_answer(values, query.bytes_max, stats)),
             preview: on_progress,
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
-            let cut = self.cut(tenant, window);
-            stats.missing.extend(cut.mark.clone());
-            let Some(window) = cut.clamp(window) else { continue };
+            let cutoff = self.cutoff(tenant, window);
+            stats.missing.extend(cutoff.mark.clone());
+            let Some(window) = cutoff.clamp(window) else { continue };
             let lookup = TagLookup::new(window, query.filter.as_ref(), query.values_max);
             let plan = RemotePlan::TagValues(lookup.clone(), query.field.clone());
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
@@ -94,10 +94,10 @@ impl Reader {
 
 /// Waits for a scan. On timeout the scan ends at its threads' next budget check, with partial results.
 async fn with_timeout<T>(
-    scan: impl Future<Output = search::Result<Scanned<T>>>,
+    scan: impl Future<Output = search::Result<ScanResult<T>>>,
     time_max: Duration,
     budget: &Budget,
-) -> Result<Scanned<T>, ApiError> {
+) -> Result<ScanResult<T>, ApiError> {
     let mut scan = std::pin::pin!(scan);
     match tokio::time::timeout(time_max, &mut scan).await {
         Ok(scanned) => Ok(scanned?),
@@ -108,8 +108,8 @@ async fn with_timeout<T>(
     }
 }
 
-fn truncation_reason(cut: Option<&query::Error>, time_max: Duration) -> Option<Reason> {
-    Some(Reason::limit(match cut? {
+fn truncation_reason(stopped_by: Option<&query::Error>, time_max: Duration) -> Option<Reason> {
+    Some(Reason::limit(match stopped_by? {
         query::Error::Cancelled => format!("lookup exceeds query.tag_timeout: {time_max:?}"),
         error => error.to_string(),
     }))
@@ -119,16 +119,16 @@ fn names_answer(names: &TagNames, scopes: &[Scope], stats: ScanStats) -> TagsAns
     let of = |scope: &Scope| (*scope, names.names(*scope).map(str::to_owned).collect());
     TagsAnswer {
         scopes: scopes.iter().map(of).collect(),
-        is_cut: names.is_cut(),
+        is_truncated: names.is_truncated(),
         stats,
     }
 }
 
 fn values_answer(values: &mut TagValues, bytes_max: usize, stats: ScanStats) -> ValuesAnswer {
-    let is_cut = values.is_cut();
+    let is_truncated = values.is_truncated();
     let mut values = values.clone().into_list();
     ValuesAnswer {
-        is_cut: values.cut_to(bytes_max) || is_cut,
+        is_truncated: values.truncate_to(bytes_max) || is_truncated,
         values,
         stats,
     }
@@ -148,7 +148,7 @@ impl<T: Send + 'static, A: Send + 'static> Collected<T, A> {
     /// Adds one tenant's scan, and returns whether the lookup goes on.
     async fn add(
         self: &Arc<Self>,
-        scan: impl Future<Output = search::Result<Scanned<T>>>,
+        scan: impl Future<Output = search::Result<ScanResult<T>>>,
         time_max: Duration,
         tenant: &TenantId,
         context: &QueryContext,
@@ -156,23 +156,25 @@ impl<T: Send + 'static, A: Send + 'static> Collected<T, A> {
     ) -> Result<bool, ApiError> {
         let (scanned, this) = (with_timeout(scan, time_max, &context.budget).await?, Arc::clone(self));
         stats.add(scanned.stats);
-        stats.missing.extend(truncation_reason(scanned.cut.as_ref(), time_max));
+        stats
+            .missing
+            .extend(truncation_reason(scanned.stopped_by.as_ref(), time_max));
         // Sorting a high-cardinality tag takes milliseconds.
         let merging = context.compute(tenant, move |_| {
             (this.merge)(&mut this.sum.lock(), scanned.parts);
             Ok(())
         });
         merging.await?;
-        Ok(scanned.cut.is_none())
+        Ok(scanned.stopped_by.is_none())
     }
 }
 
-impl<T: Send + 'static, A: Send + 'static> ProgressObserver<Scanned<T>> for Collected<T, A> {
+impl<T: Send + 'static, A: Send + 'static> ProgressObserver<ScanResult<T>> for Collected<T, A> {
     fn wants_progress(&self) -> bool {
         self.preview.as_ref().is_some_and(|preview| preview.is_wanted())
     }
 
-    fn show(&self, so_far: Scanned<T>) {
+    fn show(&self, so_far: ScanResult<T>) {
         if let Some(preview) = &self.preview {
             let mut sum = self.sum.lock();
             (self.merge)(&mut sum, so_far.parts);
@@ -192,14 +194,14 @@ mod tests {
             let budget = Budget::default();
             let scan = async {
                 let begun = tokio::time::Instant::now();
-                let mut scanned = Scanned {
+                let mut scanned = ScanResult {
                     parts: vec![1],
-                    ..Scanned::default()
+                    ..ScanResult::default()
                 };
                 while begun.elapsed() < takes {
                     tokio::time::sleep(milli).await;
                     if let Err(cancelled) = budget.check() {
-                        scanned.cut = Some(cancelled);
+                        scanned.stopped_by = Some(cancelled);
                         break;
                     }
                 }
@@ -209,7 +211,7 @@ mod tests {
             assert_eq!(scanned.parts, [1], "partial results are kept");
             let expected = expected.map(|time| format!("lookup exceeds query.tag_timeout: {time}"));
             assert_eq!(
-                truncation_reason(scanned.cut.as_ref(), time_max),
+                truncation_reason(scanned.stopped_by.as_ref(), time_max),
                 expected.map(Reason::limit)
             );
         }

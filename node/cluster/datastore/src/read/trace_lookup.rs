@@ -53,7 +53,7 @@ impl Reader {
             let answer = self.find_at_leader(peers, tenant, one).await?;
             drop(answer.held);
             whole.held.grow(answer.trace.len())?;
-            whole.is_cut |= answer.is_cut;
+            whole.is_truncated |= answer.is_truncated;
             whole.stats.add(answer.stats);
             // Concatenated protobuf messages decode as their merge.
             whole.trace = match whole.trace.is_empty() {
@@ -161,7 +161,7 @@ impl Reader {
         let has_expired = end.is_some_and(|end| end < self.retained_from(tenant));
         if has_expired {
             whole.spans = model::SpanTable::default();
-            whole.is_cut = false;
+            whole.is_truncated = false;
         }
         (whole, has_expired)
     }
@@ -197,13 +197,13 @@ impl Reader {
                 }
                 None => whole.spans,
             };
-            answer.is_cut |= whole.is_cut && (query.view.is_none() || !spans.is_empty());
+            answer.is_truncated |= whole.is_truncated && (query.view.is_none() || !spans.is_empty());
             let spans = self
                 .with_archived(tenant, &query, spans, &budget, &mut answer.stats)
                 .await?;
             otlp_bytes_max = otlp_bytes_max.max(lookup_bytes_max(query.bytes_max, spans.repeated_bytes(0)));
             if has_expired && spans.is_empty() {
-                answer.stats.missing.extend(self.mark_of_cut());
+                answer.stats.missing.extend(self.mark_of_cutoff());
             }
             found.push(spans);
         }
@@ -215,7 +215,7 @@ impl Reader {
         let assembling =
             move || trace_assembly::assemble(query.trace_id, &found, query.pick.as_ref(), bytes_max, &budgets);
         let (assembled, is_picked) = self.assemble(assembling).await?;
-        answer.is_cut |= assembled.truncated;
+        answer.is_truncated |= assembled.truncated;
         answer.is_picked = is_picked;
         answer.trace = assembled.bytes.into();
         drop(held);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use context::NodeContext;
 use model::TenantId;
-use sampling::target::{Round, Wanted};
+use sampling::target::{NodeSampling, Round};
 use shard::cataloging::catalog_client::CatalogClient as _;
 use tokio::time::Instant;
 
@@ -60,7 +60,7 @@ impl RateController {
 
     async fn round(&mut self, lead: Duration) {
         let records = self.store.sampler.records();
-        let is_wanted = Wanted::of(&self.context.limits.load()).is_set();
+        let is_wanted = NodeSampling::of(&self.context.limits.load()).is_set();
         let is_used = is_wanted || !records.rates.is_empty() || records.default_rates.at(u64::MAX) < 1.0;
         let notice = if is_wanted && !self.store.is_enabled() {
             Some("every trace is kept, because sampling starts only after the upgrade is finalized".to_owned())

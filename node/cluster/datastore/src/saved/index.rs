@@ -6,7 +6,7 @@ mod tests;
 use std::time::Duration;
 
 use backend::api_error::{ApiError, Kind};
-use backend::saved::{ArchivedTrace, Changed, QueryDraft, SavedQuery, ViewLabel, is_same_view, is_visible};
+use backend::saved::{ArchivedTrace, ChangedRecord, QueryDraft, SavedQuery, ViewLabel, is_same_view, is_visible};
 use serde::{Deserialize, Serialize};
 use settings::Limits;
 use settings::saved::{ARCHIVE_AGE_DEFAULT, ARCHIVE_TRACES_MOST};
@@ -56,8 +56,8 @@ pub(crate) fn expiry(trace: &ArchivedTrace, limits: &Limits) -> u64 {
     by_limit.map_or(trace.expires, |by_limit| by_limit.min(trace.expires))
 }
 
-fn changed(id: &str, revision: u64) -> Changed {
-    Changed {
+fn changed(id: &str, revision: u64) -> ChangedRecord {
+    ChangedRecord {
         id: id.to_owned(),
         revision,
     }
@@ -113,7 +113,7 @@ impl Index {
         id: String,
         draft: QueryDraft,
         editor: Editor<'_>,
-    ) -> Result<Changed, ApiError> {
+    ) -> Result<ChangedRecord, ApiError> {
         self.check_name(&id, &draft.name, editor.view)?;
         if self.queries.len() >= QUERIES_MAX {
             return Err(over_limit(format!(
@@ -135,10 +135,10 @@ impl Index {
 
     pub(crate) fn update_query(
         &mut self,
-        seen: &Changed,
+        seen: &ChangedRecord,
         draft: QueryDraft,
         editor: Editor<'_>,
-    ) -> Result<Changed, ApiError> {
+    ) -> Result<ChangedRecord, ApiError> {
         let at = self.find_query(seen, editor)?;
         self.check_name(&seen.id, &draft.name, self.queries[at].view.as_ref())?;
         let query = &mut self.queries[at];
@@ -149,13 +149,13 @@ impl Index {
         Ok(changed(&query.id, query.revision))
     }
 
-    pub(crate) fn delete_query(&mut self, seen: &Changed, editor: Editor<'_>) -> Result<Changed, ApiError> {
+    pub(crate) fn delete_query(&mut self, seen: &ChangedRecord, editor: Editor<'_>) -> Result<ChangedRecord, ApiError> {
         let at = self.find_query(seen, editor)?;
         self.queries.remove(at);
         Ok(seen.clone())
     }
 
-    fn find_query(&self, seen: &Changed, editor: Editor<'_>) -> Result<usize, ApiError> {
+    fn find_query(&self, seen: &ChangedRecord, editor: Editor<'_>) -> Result<usize, ApiError> {
         let is_wanted = |query: &SavedQuery| query.id == seen.id && is_visible(query.view.as_ref(), editor.view);
         let at = self
             .queries
@@ -184,7 +184,7 @@ impl Index {
         trace: ArchivedTrace,
         limits: &Limits,
         editor: Editor<'_>,
-    ) -> Result<Changed, ApiError> {
+    ) -> Result<ChangedRecord, ApiError> {
         let kept = Vec::from_iter(self.traces.iter().filter(|kept| expiry(kept, limits) > editor.now));
         let is_same =
             |kept: &&&ArchivedTrace| kept.trace_id == trace.trace_id && is_same_view(kept.view.as_ref(), editor.view);
@@ -220,10 +220,10 @@ impl Index {
 
     pub(crate) fn update_note(
         &mut self,
-        seen: &Changed,
+        seen: &ChangedRecord,
         note: String,
         editor: Editor<'_>,
-    ) -> Result<Changed, ApiError> {
+    ) -> Result<ChangedRecord, ApiError> {
         let at = self.find_trace(seen, editor)?;
         let trace = &mut self.traces[at];
         trace.revision += 1;
@@ -232,13 +232,13 @@ impl Index {
         Ok(changed(&trace.id, trace.revision))
     }
 
-    pub(crate) fn delete_trace(&mut self, seen: &Changed, editor: Editor<'_>) -> Result<Changed, ApiError> {
+    pub(crate) fn delete_trace(&mut self, seen: &ChangedRecord, editor: Editor<'_>) -> Result<ChangedRecord, ApiError> {
         let at = self.find_trace(seen, editor)?;
         self.traces.remove(at);
         Ok(seen.clone())
     }
 
-    fn find_trace(&self, seen: &Changed, editor: Editor<'_>) -> Result<usize, ApiError> {
+    fn find_trace(&self, seen: &ChangedRecord, editor: Editor<'_>) -> Result<usize, ApiError> {
         let is_wanted = |trace: &ArchivedTrace| trace.id == seen.id && is_visible(trace.view.as_ref(), editor.view);
         let at = self
             .traces

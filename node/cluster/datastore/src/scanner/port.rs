@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
-use net::{ConnectionLimits, Listener, Received, response, text_response};
+use net::{ConnectionLimits, LingeringBody, Listener, response, text_response};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::Registry;
@@ -73,7 +73,8 @@ pub(super) fn serve(
     registry.register("scanner_certificates_stale", help, metrics.certificates_stale.clone());
     let registry = Arc::new(registry);
     let limits = ConnectionLimits::new(&scanner.settings.listen, metrics.refused_connections.clone());
-    let service = move |request: Request<Received>| std::future::ready(answer(request.uri().path(), &nodes, &registry));
+    let service =
+        move |request: Request<LingeringBody>| std::future::ready(answer(request.uri().path(), &nodes, &registry));
     net::serve(listener, limits, service, stop, TaskTracker::new())
 }
 

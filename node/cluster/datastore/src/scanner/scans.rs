@@ -22,7 +22,7 @@ use query::codec::encode;
 use query::reason::{Code, Reason};
 use search::caches::Caches;
 use search::context::QueryContext;
-use search::distributed::remote_plan::Hidden;
+use search::distributed::remote_plan::HiddenTraceList;
 use search::distributed::scan_request::ScanRequest;
 use search::distributed::scanner_messages::Scan;
 use search::fair_scheduler::FairScheduler;
@@ -122,7 +122,7 @@ impl Scans {
         let ScanRequest::RowGroups(query, source) = ScanRequest::decode(&scan.scan)? else {
             anyhow::bail!("a scanner has no live spans");
         };
-        let Hidden::Listed(hidden) = query.hidden.clone() else {
+        let HiddenTraceList::Listed(hidden) = query.hidden.clone() else {
             anyhow::bail!("a scanner does not search for the traces that are to be erased");
         };
         anyhow::ensure!(

@@ -318,7 +318,7 @@ fn is_due(unflushed: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize
 mod tests {
     use std::collections::BTreeSet;
 
-    use consensus::ring::{HashRange, Sealed, ShardRecord};
+    use consensus::ring::{HashRange, SealedGeneration, ShardRecord};
     use model::{Generation, NodeId, ShardId};
 
     use super::*;
@@ -390,7 +390,7 @@ mod tests {
             generation: Generation(generation),
         };
         let members = BTreeSet::from([NodeId(1)]);
-        let sealed = |shard, last| Sealed {
+        let sealed = |shard, last| SealedGeneration {
             range: HashRange::of_shard(shard, 2),
             members: members.clone(),
             last,

@@ -37,7 +37,7 @@ const REVIEW_EVERY: Duration = Duration::from_secs(10);
 /// Cloud providers return whole pages of text as their errors.
 const NOTICE_CHARS: usize = 800;
 
-/// A claimed job; resolves to whether its result may have made more jobs of its kind due.
+/// A reserved job; resolves to whether its result may have made more jobs of its kind due.
 pub(crate) type Running = BoxFuture<'static, bool>;
 
 /// Thinning and erasure, which need queries and are therefore implemented above storage.
@@ -51,7 +51,7 @@ pub(crate) trait Rewrites: Send + Sync {
     /// Whether listed blocks are left.
     fn has_planned(&self) -> bool;
 
-    /// Claims the next listed block.
+    /// Reserves the next listed block.
     fn start_next(self: Arc<Self>, compactor: Arc<Compactor>, runner: LeasedRunner) -> Option<Running>;
 }
 
@@ -171,7 +171,7 @@ pub(super) trait Planner: Send + Sync + 'static {
     /// Whether listed jobs are left.
     fn has_planned(&self) -> bool;
 
-    /// Claims the next listed job.
+    /// Reserves the next listed job.
     fn start_next(&self, runner: LeasedRunner) -> Option<Running>;
 }
 
@@ -239,7 +239,7 @@ pub(super) async fn report_failures(scheduler: Arc<Scheduler>, notices: Arc<Noti
     }
 }
 
-/// Thinning and erasure, which claim their blocks at the compactor.
+/// Thinning and erasure, which reserve their blocks at the compactor.
 pub(super) struct RewritePlanner(pub(super) Arc<LocalJobs>);
 
 impl Planner for RewritePlanner {
@@ -271,10 +271,10 @@ impl Planner for Arc<Compactor> {
 
     fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
         let compactor = Arc::clone(self);
-        let claim = compactor.next_planned()?;
-        let (tenant, inputs) = (claim.job().tenant.clone(), claim.job().inputs.len());
+        let reservation = compactor.next_planned()?;
+        let (tenant, inputs) = (reservation.job().tenant.clone(), reservation.job().inputs.len());
         Some(Box::pin(async move {
-            let outcome = compactor.merge(claim, &runner).await;
+            let outcome = compactor.merge(reservation, &runner).await;
             match &outcome {
                 Ok(Outcome::Merged(block)) => tracing::info!(%tenant, inputs, %block, "merged blocks"),
                 Ok(_) => tracing::info!(%tenant, inputs, "discarded a merge whose inputs had left the catalog"),
@@ -302,10 +302,10 @@ impl Planner for Indexer {
 
     fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
         let indexer = self.clone();
-        let claim = indexer.next_planned()?;
-        let tenant = claim.tenant.clone();
+        let reservation = indexer.next_planned()?;
+        let tenant = reservation.tenant.clone();
         Some(Box::pin(async move {
-            match indexer.index(claim, &runner).await {
+            match indexer.index(reservation, &runner).await {
                 Ok(trace_index::Outcome::Indexed { blocks, replaced }) => {
                     tracing::info!(%tenant, blocks, replaced, "indexed the traces of blocks");
                     return true;
@@ -332,10 +332,10 @@ impl Planner for WordIndexer {
     }
 
     fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
-        let (words, claim) = (self.clone(), self.next_planned()?);
-        let tenant = claim.tenant.clone();
+        let (words, reservation) = (self.clone(), self.next_planned()?);
+        let tenant = reservation.tenant.clone();
         Some(Box::pin(async move {
-            if let Err(error) = words.index(claim, &runner).await {
+            if let Err(error) = words.index(reservation, &runner).await {
                 tracing::warn_span!("index", %tenant).in_scope(|| indexing_failed(&words.indexer, &error));
             }
             // A plan lists the whole backlog. Planning again at once would index flushes that are about to be merged.
@@ -358,10 +358,11 @@ impl Planner for RollupPlanner {
     }
 
     fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
-        let (indexer, claim) = (self.indexer.clone(), self.next_planned()?);
+        let (indexer, reservation) = (self.indexer.clone(), self.next_planned()?);
         Some(Box::pin(async move {
-            if let Err(error) = claim.run(&runner).await {
-                tracing::warn_span!("rollup", tenant = %claim.tenant()).in_scope(|| indexing_failed(&indexer, &error));
+            if let Err(error) = reservation.run(&runner).await {
+                tracing::warn_span!("rollup", tenant = %reservation.tenant())
+                    .in_scope(|| indexing_failed(&indexer, &error));
             }
             false
         }))
@@ -386,10 +387,10 @@ impl Planner for LongTracePlanner {
     }
 
     fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
-        let (indexer, claim) = (self.indexer.clone(), self.next_planned()?);
+        let (indexer, reservation) = (self.indexer.clone(), self.next_planned()?);
         Some(Box::pin(async move {
-            if let Err(error) = claim.run(&runner).await {
-                let span = tracing::warn_span!("long traces", tenant = %claim.tenant());
+            if let Err(error) = reservation.run(&runner).await {
+                let span = tracing::warn_span!("long traces", tenant = %reservation.tenant());
                 span.in_scope(|| indexing_failed(&indexer, &error));
             }
             false

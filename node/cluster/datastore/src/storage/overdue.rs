@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use model::Clock;
 use settings::{LimitSettings, RetentionSettings};
 use shard::cataloging::catalog_client::CatalogClient as _;
-use shard::deletion::retention::overdue::Overdue;
+use shard::deletion::retention::overdue::OverdueDeletions;
 
 use super::retention_grace::Retentions;
 use super::{bucket_watch, clock_watch, housekeeping, policies};
@@ -36,10 +36,10 @@ impl OverdueWatch {
     }
 
     /// `None` unless this node leads the ring.
-    pub(crate) fn find(&self) -> Option<Overdue> {
+    pub(crate) fn find(&self) -> Option<OverdueDeletions> {
         // A ring that commits nothing, as on a full volume, stops its time together with the deletions.
         let now = self.ring.now().unix_nanos.max(self.clock.unix_nanos());
-        let find = || Overdue::find(&self.ring.view(), &(self.limits)(), &self.settings, now);
+        let find = || OverdueDeletions::find(&self.ring.view(), &(self.limits)(), &self.settings, now);
         self.ring.group().is_leader().then(find)
     }
 }

@@ -135,9 +135,9 @@ impl Planner for RepairPlanner {
 
     fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
         let repairs = Arc::clone(&self.repairs);
-        let claim = repairs.next_planned()?;
+        let reservation = repairs.next_planned()?;
         Some(Box::pin(async move {
-            repairs.repair(claim, &runner).await;
+            repairs.repair(reservation, &runner).await;
             // The next plan reports the result.
             true
         }))

@@ -27,7 +27,7 @@ use shard::live::shard_state::Shard;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::frame::SubBatch;
-use wire::ingest::{IngestLimits, Limited, TraceExcess, TraceLimits};
+use wire::ingest::{IngestLimits, LimitedBatch, TraceExcess, TraceLimits};
 
 use super::writer::ingest_limits;
 use crate::proposals::proposal_batcher::INLINE_BYTES_MAX;
@@ -49,7 +49,7 @@ pub(crate) struct TraceLimiter {
 #[derive(Default)]
 struct InFlightWrites {
     /// Held while a sub-batch is checked, so that each check sees the previous one's result.
-    tally: tokio::sync::Mutex<Tally>,
+    tally: tokio::sync::Mutex<CountedTraceSizes>,
     /// The number of sub-batches.
     count: AtomicU64,
     /// Bytes and spans of the uninspected in-flight sub-batches.
@@ -59,7 +59,7 @@ struct InFlightWrites {
 }
 
 #[derive(Default)]
-struct Tally {
+struct CountedTraceSizes {
     /// Trace sizes including in-flight spans, and when counting began; `None` while sub-batches are not inspected.
     counted: Option<(Instant, HashMap<TraceId, TraceSize>)>,
     /// Whether the counts were lost while counted writes were still in flight.
@@ -145,7 +145,7 @@ impl TraceLimiter {
         let is_expired = |counted: &(Instant, HashMap<_, _>)| counted.0.elapsed() >= RECOUNT_EVERY;
         if tally.is_lost || tally.counted.as_ref().is_some_and(is_expired) {
             in_flight.idle().await;
-            *tally = Tally::default();
+            *tally = CountedTraceSizes::default();
         }
         // In this order, a write stored between the two reads is counted twice rather than missed.
         let uninspected = in_flight.uninspected();
@@ -179,10 +179,10 @@ impl TraceLimiter {
         });
         let first = Arc::clone(&check);
         let (limited, mut known) = self.run(bytes, move || (first.by_tally(&known), known)).await?;
-        let Limited { sub_batch, excess, .. } = match limited? {
+        let LimitedBatch { sub_batch, excess, .. } = match limited? {
             Some(limited) => {
                 known.extend(limited.sizes.iter().copied());
-                *tally = Tally {
+                *tally = CountedTraceSizes {
                     counted: Some((since, known)),
                     is_lost: false,
                 };
@@ -243,7 +243,7 @@ struct Check {
 impl Check {
     /// Applies the limits to the `known` sizes, which count every byte of the recent writes. `None` if that cuts a trace
     /// which may only seem half full, because it repeats messages.
-    fn by_tally(&self, known: &HashMap<TraceId, TraceSize>) -> Result<Option<Limited>, wire::Error> {
+    fn by_tally(&self, known: &HashMap<TraceId, TraceSize>) -> Result<Option<LimitedBatch>, wire::Error> {
         let (half, added) = (self.traces.bytes_max / 2, u64::from(self.sub_batch.header().body_bytes));
         let mut is_in_doubt = false;
         let limited = self.sub_batch.limit_traces(&self.traces, &self.ingest, |traces| {
@@ -259,7 +259,7 @@ impl Check {
     }
 
     /// Applies the limits to the sizes in the head. No write may be in flight.
-    fn by_head(&self) -> Result<Limited, wire::Error> {
+    fn by_head(&self) -> Result<LimitedBatch, wire::Error> {
         let live = |traces: &[TraceId]| self.live_sizes(traces);
         self.sub_batch
             .limit_traces_deferring_messages(&self.traces, &self.ingest, live)

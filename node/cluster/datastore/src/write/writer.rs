@@ -13,7 +13,7 @@ use settings::{ByteSize, Limits};
 use shard::cataloging::catalog_client::CatalogClient as _;
 use tokio::time::Instant;
 use wire::frame::BatchHash;
-use wire::ingest::{IngestLimits, Outcome, Routed, scan};
+use wire::ingest::{IngestLimits, Outcome, RoutedBatch, scan};
 
 use super::importer::Importer;
 use super::router::Router;
@@ -191,7 +191,7 @@ fn split(
     body: &[u8],
     limits: &IngestLimits,
     ranges: &ShardRanges,
-) -> Result<(Outcome, Vec<Routed>), wire::Error> {
+) -> Result<(Outcome, Vec<RoutedBatch>), wire::Error> {
     let scan = scan(body, limits, |trace| ranges.shard_of(tenant.placement_hash(trace)))?;
     let outcome = scan.outcome().clone();
     let hash = BatchHash::of_request(tenant, body);

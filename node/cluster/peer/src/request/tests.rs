@@ -127,7 +127,7 @@ fn responses() -> Vec<PeerResponse> {
     ];
     // A trailing field has no length prefix, so only the transport detects its truncation. It is left empty here.
     let answer = TraceAnswer {
-        is_cut: true,
+        is_truncated: true,
         stats: ScanStats {
             missing: vec![Reason::unavailable("a shard")],
             ..ScanStats::default()

@@ -16,7 +16,7 @@ use super::search::{self, Criteria, DEPENDENCIES_LOOKBACK, Operation};
 use super::summary::Summary;
 use crate::dependencies::{self, Dependency};
 use crate::otlp::trace_id_of;
-use crate::plan::{Found, Plan, Search, Selection, invalid, parse_ids, window};
+use crate::plan::{FoundTraces, Plan, Search, Selection, invalid, parse_ids, window};
 use crate::protobuf::{bytes, for_each, nanos, text, varint};
 use crate::{Error, Result, check_size, stored};
 
@@ -44,8 +44,8 @@ pub fn plan(path: &str, request: &[u8], now_unix_nanos: u64) -> Result<Plan> {
         _ => return Err(unknown),
     };
     let search = || read_search(package, bytes(request, 1)?, now_unix_nanos);
-    let stream = |found: Found| Ok(found.traces.concat());
-    let one_trace = |found: Found| Ok(found.or_not_found("trace not found")?.traces.concat());
+    let stream = |found: FoundTraces| Ok(found.traces.concat());
+    let one_trace = |found: FoundTraces| Ok(found.or_not_found("trace not found")?.traces.concat());
     let find = |each| search().map(|search| Plan::traces(Selection::Search(search), each, stream));
     let kindless = if package == V3 { "internal" } else { "" };
     Ok(match (package, method) {

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::search::{self, Criteria, DEPENDENCIES_LOOKBACK};
 use super::{encode, metrics};
-use crate::plan::{Found, MICROSECOND, Plan, Request, Selection, invalid, no_route, parse_ids, to_bytes};
+use crate::plan::{FoundTraces, MICROSECOND, Plan, Request, Selection, invalid, no_route, parse_ids, to_bytes};
 use crate::{Error, Result, dependencies, stored, traceql};
 
 const NOT_FOUND: &str = "trace not found";
@@ -49,7 +49,7 @@ pub fn transform(body: &[u8], bytes_max: usize) -> Result<Vec<u8>> {
     for span in stored::spans(&request) {
         by_trace.entry(&span.span.trace_id).or_default().push(span);
     }
-    let (mut found, mut bytes_left) = (Found::default(), bytes_max);
+    let (mut found, mut bytes_left) = (FoundTraces::default(), bytes_max);
     for spans in by_trace.values() {
         let trace = encode::spans_to_json(spans, bytes_left)?;
         bytes_left = bytes_left.saturating_sub(trace.len());
@@ -67,7 +67,7 @@ fn envelope<T: Serialize>(data: Vec<T>) -> Vec<u8> {
     to_bytes(&json!({"data": data, "total": data.len(), "limit": 0, "offset": 0, "errors": null}))
 }
 
-fn traces(found: &Found) -> Vec<u8> {
+fn traces(found: &FoundTraces) -> Vec<u8> {
     let absent = found.absent.iter();
     let absent = absent.map(|id| json!({"code": 404, "msg": NOT_FOUND, "traceID": stored::trace_id_text(&id.0)}));
     let errors: Vec<_> = absent

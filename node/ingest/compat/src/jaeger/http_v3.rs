@@ -6,7 +6,7 @@ use wire::tempopb::table::RESOURCE_SPANS;
 
 use super::search::{self, Criteria};
 use super::summary::Summary;
-use crate::plan::{Found, Plan, Request, Selection, missing, no_route, parse_ids, to_bytes};
+use crate::plan::{FoundTraces, Plan, Request, Selection, missing, no_route, parse_ids, to_bytes};
 use crate::{Error, Result, protobuf};
 
 pub fn plan(request: &Request) -> Result<Plan> {
@@ -14,7 +14,7 @@ pub fn plan(request: &Request) -> Result<Plan> {
     for (name, _) in &mut request.parameters {
         *name = camel_case(name);
     }
-    let result = |found: Found| {
+    let result = |found: FoundTraces| {
         Ok(found
             .or_not_found("No traces found")?
             .json(r#"{"result":{"resourceSpans":["#, "]}}"))

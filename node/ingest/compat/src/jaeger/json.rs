@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::{Log, Process, Reference, Span};
 use crate::json::{check_values, each_element};
 use crate::otlp::{Attribute, RequestBuilder, Value};
-use crate::{Converted, Error, Result};
+use crate::{ConvertedRequest, Error, Result};
 
 /// Maximum JSON values of a span, and of all processes: [`crate::ITEMS_MAX`] tags have a quarter of that.
 const VALUES_MAX: usize = 1 << 20;
@@ -137,7 +137,7 @@ impl From<JsonTag> for Tag {
 }
 
 /// Converts one element of a response's `data`.
-pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     let text = wire::json::repaired(text);
     let trace: JsonTrace<'_> = serde_json::from_str(&text)?;
     check_values(trace.processes.get().as_bytes(), VALUES_MAX)?;

@@ -5,10 +5,10 @@ use model::proto::Fields;
 use super::{Batch, Log, Process, Reference, Span};
 use crate::otlp::{Attribute, ResourceId, Value, span_id_of, trace_id_of};
 use crate::protobuf::{bytes, for_each, nanos, varint};
-use crate::{Converted, ItemCount, Result};
+use crate::{ConvertedRequest, ItemCount, Result};
 
 /// Converts a `PostSpansRequest`.
-pub fn from_protobuf(request: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_protobuf(request: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     let mut batch = Batch::new(bytes_max);
     for_each(request, 1, |message| {
         let resource = read_process(bytes(message, 2)?, &mut batch)?;

@@ -3,10 +3,10 @@
 use super::{Batch, Log, Process, Reference, Span};
 use crate::otlp::{Attribute, ResourceId, Value};
 use crate::thrift::{Fields, Reader, Type};
-use crate::{Converted, Error, ItemCount, Result};
+use crate::{ConvertedRequest, Error, ItemCount, Result};
 
 /// Converts a bare `Batch` in the binary protocol.
-pub fn from_thrift(body: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_thrift(body: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     let (mut reader, mut batch) = (Reader::new(body), Batch::new(bytes_max));
     read_batch(&mut reader, &mut batch)?;
     reader.finish()?;
@@ -14,7 +14,7 @@ pub fn from_thrift(body: &[u8], bytes_max: usize) -> Result<Converted> {
 }
 
 /// Converts an `emitBatch` message. Its first byte distinguishes the compact from the binary protocol.
-pub fn from_datagram(datagram: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_datagram(datagram: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     let (method, mut reader) = Reader::message(datagram)?;
     if method != b"emitBatch" {
         return Err(Error::Unsupported(

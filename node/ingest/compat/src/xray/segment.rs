@@ -17,7 +17,7 @@ use wire::json::tree::tree;
 
 use crate::json;
 use crate::otlp::{Attribute, RequestBuilder, ResourceId, Span, SpanKind, Status, Value};
-use crate::{Converted, Error, Result};
+use crate::{ConvertedRequest, Error, Result};
 
 /// Maximum JSON values of a merged document. X-Ray limits a whole trace to 500 KB, which holds fewer.
 const VALUES_MAX: usize = 1 << 18;
@@ -142,7 +142,7 @@ fn span_id(id: &Json) -> Option<SpanId> {
     SpanId::parse_hex(id.as_str()?).filter(|id| !id.is_zero())
 }
 
-pub(super) fn convert(text: &str, bytes_max: usize) -> Result<Converted> {
+pub(super) fn convert(text: &str, bytes_max: usize) -> Result<ConvertedRequest> {
     if text.len() > DOCUMENT_BYTES_MAX {
         return Err(Error::malformed(format!(
             "the document is larger than {DOCUMENT_BYTES_MAX} bytes"
@@ -152,7 +152,7 @@ pub(super) fn convert(text: &str, bytes_max: usize) -> Result<Converted> {
 }
 
 /// Converts a document of any length, as X-Ray's query API returns it: merged with the subsegments that were sent alone.
-pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
+pub fn from_document(text: &str, bytes_max: usize) -> Result<ConvertedRequest> {
     json::check_values(text.as_bytes(), VALUES_MAX)?;
     let parts = outline::split(text)?;
     let own_text = parts[0].text();
@@ -175,7 +175,7 @@ pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
         return Err(flaw);
     }
     let skipped = (document.invalid > 0).then_some(("invalid_segment", document.invalid));
-    Ok(Converted {
+    Ok(ConvertedRequest {
         skipped: Vec::from_iter(skipped),
         ..document.builder.finish()
     })

@@ -9,7 +9,7 @@ use query::field::Field;
 use serde_json::json;
 
 use super::encode::to_json;
-use crate::plan::{Found, MICROSECOND, Plan, Request, Search, Selection, invalid, no_route, parse_ids, to_bytes};
+use crate::plan::{FoundTraces, MICROSECOND, Plan, Request, Search, Selection, invalid, no_route, parse_ids, to_bytes};
 use crate::stored::{PEER_SERVICE, trace_id_text};
 use crate::traceql::{self, all, any, string};
 use crate::{Error, Result, dependencies};
@@ -31,7 +31,7 @@ pub fn plan(request: &Request, lookback_nanos: u64, autocomplete_keys: &[String]
             names,
         ))
     };
-    let list = |found: Found| Ok(found.json("[", "]"));
+    let list = |found: FoundTraces| Ok(found.json("[", "]"));
     Ok(match request.segments()[..] {
         ["config.json"] => Plan::Ready(to_bytes(&json!({
             "environment": "",

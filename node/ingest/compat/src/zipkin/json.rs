@@ -17,10 +17,10 @@ use super::v1::{Annotation, BinaryAnnotation, SpanV1};
 use super::{Endpoint, Span, Text};
 use crate::json::{Elements, each_element};
 use crate::otlp::{RequestBuilder, kind_of};
-use crate::{Converted, Error, ITEMS_MAX, Result};
+use crate::{ConvertedRequest, Error, ITEMS_MAX, Result};
 
 /// Converts a list of v2 spans.
-pub fn from_json(body: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_json(body: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     convert(body, bytes_max, |mut json, builder| {
         let base = json.base(builder);
         let annotations = items(json.annotations)?;
@@ -48,7 +48,7 @@ pub fn from_json(body: &[u8], bytes_max: usize) -> Result<Converted> {
 }
 
 /// Converts a list of v1 spans.
-pub fn from_json_v1(body: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_json_v1(body: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     convert(body, bytes_max, |mut json, builder| {
         if json.local_endpoint.is_some() || json.remote_endpoint.is_some() || json.tags.is_some() {
             return Err(Error::malformed(
@@ -79,14 +79,14 @@ pub fn from_json_v1(body: &[u8], bytes_max: usize) -> Result<Converted> {
 
 type Push = fn(JsonSpan<'_>, &mut RequestBuilder) -> Result<()>;
 
-fn convert(body: &[u8], bytes_max: usize, push: Push) -> Result<Converted> {
+fn convert(body: &[u8], bytes_max: usize, push: Push) -> Result<ConvertedRequest> {
     wire::json::check_encoding(body).map_err(|reason| Error::malformed(reason.to_string()))?;
     let body = wire::json::as_utf8(body);
     let text = String::from_utf8_lossy(&body);
     let new_builder = || {
         let mut builder = RequestBuilder::new(bytes_max);
         if matches!(text, Cow::Owned(_)) {
-            builder.count_cut("invalid_utf8");
+            builder.count_truncation("invalid_utf8");
         }
         builder
     };
@@ -158,7 +158,7 @@ impl<'a> JsonSpan<'a> {
     fn base(&mut self, builder: &mut RequestBuilder) -> Span<'a> {
         let parent_id = SpanId::parse_hex(self.parent_id.as_str());
         if parent_id.is_none() && !self.parent_id.0.is_empty() {
-            builder.count_cut("invalid_parent_id");
+            builder.count_truncation("invalid_parent_id");
         }
         Span {
             trace_id: TraceId::parse_hex(self.trace_id.as_str()).unwrap_or_default(),

@@ -5,10 +5,10 @@ use model::proto::Fields;
 use super::{Endpoint, Span, address_text};
 use crate::otlp::{RequestBuilder, SpanKind, span_id_of, trace_id_of};
 use crate::protobuf::{bytes, fixed64, for_each, varint};
-use crate::{Converted, ItemCount, Result};
+use crate::{ConvertedRequest, ItemCount, Result};
 
 /// Converts a `ListOfSpans`.
-pub fn from_protobuf(body: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_protobuf(body: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     let mut builder = RequestBuilder::new(bytes_max);
     for_each(body, 1, |span| {
         let pushed = read_span(span).and_then(|span| span.push_to(&mut builder));

@@ -7,10 +7,10 @@ use super::v1::{Annotation, BinaryAnnotation, SpanV1};
 use super::{Endpoint, Text, address_text};
 use crate::otlp::RequestBuilder;
 use crate::thrift::{Fields, Reader, Type};
-use crate::{Converted, ItemCount, Result};
+use crate::{ConvertedRequest, ItemCount, Result};
 
 /// Converts a list of v1 spans without a message header.
-pub fn from_thrift_v1(body: &[u8], bytes_max: usize) -> Result<Converted> {
+pub fn from_thrift_v1(body: &[u8], bytes_max: usize) -> Result<ConvertedRequest> {
     let (mut reader, mut builder) = (Reader::new(body), RequestBuilder::new(bytes_max));
     for _ in 0..reader.struct_list()? {
         let span = reader.recovering(|reader| read_span(reader, &mut builder))?;
@@ -38,7 +38,7 @@ fn read_span<'a>(reader: &mut Reader<'a>, builder: &mut RequestBuilder) -> Resul
                 for _ in 0..reader.struct_list()? {
                     match read_binary_annotation(reader)? {
                         Some(tag) => items.push(&mut span.binary_annotations, tag)?,
-                        None => builder.count_cut("unknown_tag_type"),
+                        None => builder.count_truncation("unknown_tag_type"),
                     }
                 }
             }

@@ -451,7 +451,8 @@ fn an_invalid_zipkin_span_costs_only_itself_in_any_encoding() {
 
 #[test]
 fn an_odd_number_in_json_costs_no_other_span() {
-    let count = |converted: compat::Result<compat::Converted>| model::otlp::spans(&converted.unwrap().request).count();
+    let count =
+        |converted: compat::Result<compat::ConvertedRequest>| model::otlp::spans(&converted.unwrap().request).count();
     for odd in ["NaN", "-Infinity", "1e999", "18446744073709551616"] {
         let list = format!(r#"[{{"traceId":"1","id":"1","tags":{{"n":{odd}}}}},{{"traceId":"1","id":"2"}}]"#);
         assert_eq!(count(zipkin::from_json(list.as_bytes(), 1 << 20)), 2, "{odd}");

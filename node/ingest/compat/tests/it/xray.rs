@@ -1,7 +1,7 @@
 //! Tests of the conversion of X-Ray segment documents to spans.
 
 use compat::xray::{from_datagram, from_request};
-use compat::{Converted, Error, Result};
+use compat::{ConvertedRequest, Error, Result};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use wire::json::Dialect;
@@ -19,7 +19,7 @@ fn segment(members: Value) -> Value {
     segment
 }
 
-fn convert(document: impl std::fmt::Display) -> Result<Converted> {
+fn convert(document: impl std::fmt::Display) -> Result<ConvertedRequest> {
     from_datagram(format!("{HEADER}{document}").as_bytes(), 1 << 20)
 }
 

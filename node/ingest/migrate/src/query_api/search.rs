@@ -69,10 +69,11 @@ impl Searcher<'_, '_> {
                 self.import_by_first_span(service, window, &page).await?;
                 continue;
             }
-            let is_cut = (CASSANDRA_SPANS_MAX / 10 * 9..=CASSANDRA_SPANS_MAX).contains(&spans);
+            let is_truncated = (CASSANDRA_SPANS_MAX / 10 * 9..=CASSANDRA_SPANS_MAX).contains(&spans);
             // Raising the limit for the index and lowering it for the spans must not alternate for ever.
-            let is_stuck = is_cut && !search.previous.is_empty() && raised_in_vain.replace(window) == Some(window);
-            if is_cut && page.len() > 2 && !is_stuck {
+            let is_stuck =
+                is_truncated && !search.previous.is_empty() && raised_in_vain.replace(window) == Some(window);
+            if is_truncated && page.len() > 2 && !is_stuck {
                 searches.push(Search::new(window, page.len().div_ceil(2) as u32));
                 continue;
             }
@@ -110,8 +111,8 @@ impl Searcher<'_, '_> {
         let previous: HashSet<TraceId> = page.traces.iter().map(|trace| trace.id).collect();
         let has_new = !previous.is_subset(&search.previous);
         let fills_index = page.fills_index(search.limit);
-        let may_be_cut = fills_index || (has_new && page.len() >= SILENT_LIMIT_MIN);
-        let Some(unread) = may_be_cut.then(|| page.unread(search.limit)).flatten() else {
+        let may_be_truncated = fills_index || (has_new && page.len() >= SILENT_LIMIT_MIN);
+        let Some(unread) = may_be_truncated.then(|| page.unread(search.limit)).flatten() else {
             return Ok(None);
         };
         let tick = self.protocol.tick();
@@ -148,8 +149,8 @@ impl Searcher<'_, '_> {
         let (mut window, mut limit, mut skip) = (whole, cut.len().div_ceil(2) as u32, MILLI);
         while window.start < window.end {
             let page = self.client.search(service, window, limit).await?;
-            let is_cut = page.spans() == ELASTICSEARCH_SPANS_MAX;
-            if is_cut && limit > 1 {
+            let is_truncated = page.spans() == ELASTICSEARCH_SPANS_MAX;
+            if is_truncated && limit > 1 {
                 limit = limit.min(page.len() as u32).div_ceil(2);
                 continue;
             }
@@ -157,7 +158,8 @@ impl Searcher<'_, '_> {
                 start: window.start.max((window.end - 1) / MILLI * MILLI),
                 ..window
             };
-            if is_cut && let Some(trace) = page.traces.first().filter(|trace| !self.seen.contains_key(&trace.id)) {
+            if is_truncated && let Some(trace) = page.traces.first().filter(|trace| !self.seen.contains_key(&trace.id))
+            {
                 let problem = format!(
                     "Zipkin returns only 10,000 spans of trace {}, which may hide others",
                     trace.id
@@ -171,7 +173,7 @@ impl Searcher<'_, '_> {
             match page.oldest().filter(|oldest| *oldest < last.start) {
                 Some(oldest) => (window.end, skip) = ((oldest / MILLI + 1) * MILLI, MILLI),
                 // The trace's older spans are among those that Zipkin does not return.
-                None if is_cut => (window.end, skip) = (window.end.saturating_sub(skip), skip * 2),
+                None if is_truncated => (window.end, skip) = (window.end.saturating_sub(skip), skip * 2),
                 None => {
                     self.import_ties(service, window, last, limit).await?;
                     window.end = last.start;
@@ -190,18 +192,18 @@ impl Searcher<'_, '_> {
         loop {
             let limit = sent + step;
             let page = self.client.search(service, window, limit).await?;
-            let (is_cut, is_full) = (page.spans() == ELASTICSEARCH_SPANS_MAX, page.len() >= limit as usize);
+            let (is_truncated, is_full) = (page.spans() == ELASTICSEARCH_SPANS_MAX, page.len() >= limit as usize);
             let has_older = page.oldest().is_some_and(|oldest| oldest < last.start);
-            if is_cut && step > 1 {
+            if is_truncated && step > 1 {
                 step /= 2;
                 continue;
             }
             // The next trace begins earlier, so it is the only one that was not sent.
-            if is_cut && is_full && has_older {
+            if is_truncated && is_full && has_older {
                 return Ok(());
             }
             self.push(service, window, &page).await?;
-            if is_cut {
+            if is_truncated {
                 return self.report(
                     service,
                     last,

@@ -16,7 +16,7 @@
 use std::io::BufRead;
 
 use anyhow::Result;
-use compat::Converted;
+use compat::ConvertedRequest;
 use wire::json::repaired;
 
 use super::scanner::{Scanner, Syntax};
@@ -271,7 +271,7 @@ impl Keys {
     }
 }
 
-fn pass_on(converted: compat::Result<Converted>, line: u64, reader: &mut Reader<'_>) -> Result<()> {
+fn pass_on(converted: compat::Result<ConvertedRequest>, line: u64, reader: &mut Reader<'_>) -> Result<()> {
     match converted {
         Ok(converted) => {
             for (reason, count) in converted.skipped {

@@ -149,7 +149,7 @@ fn a_service_is_served_only_its_own_strategies() {
         estimated: None,
     };
     let served = |service| {
-        let served = Served::of(&settings.limits.defaults.sampling_strategies, service, Some(&state));
+        let served = ServedProbabilities::of(&settings.limits.defaults.sampling_strategies, service, Some(&state));
         served.map(|served| format!("{:?} {:?}", served.operations, served.others))
     };
     assert_eq!(served("a").unwrap(), r#"{"list": 0.02, "pay": 1.0} Some(1.0)"#);

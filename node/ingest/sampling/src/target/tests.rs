@@ -7,8 +7,8 @@ use crate::position;
 
 const START: u64 = 1_800_000_000 * SECOND;
 
-fn wanted(limits: &str) -> Wanted {
-    Wanted::of(&settings::parse(&format!("limits: {limits}")).unwrap().limits)
+fn wanted(limits: &str) -> NodeSampling {
+    NodeSampling::of(&settings::parse(&format!("limits: {limits}")).unwrap().limits)
 }
 
 fn shop() -> TenantId {

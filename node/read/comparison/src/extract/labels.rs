@@ -7,7 +7,7 @@ use conventions::{ROUTE, is_generic_name};
 use model::Scope;
 use query::Result;
 use query::field::Field;
-use query::source::{ColumnRef, Expected};
+use query::source::{ColumnRef, ExpectedReads};
 use query::trace_reader::Groups;
 use query::value::Static;
 
@@ -120,9 +120,9 @@ impl Extraction<'_> {
                 .iter()
                 .take(KEYS_MAX)
                 .map(|key| ColumnRef::Attribute(scope, key.clone()));
-            let expected = Expected {
+            let expected = ExpectedReads {
                 columns: columns.collect(),
-                ..Expected::default()
+                ..ExpectedReads::default()
             };
             self.chunk.expect(&expected)?;
             for (at, key) in keys.iter().enumerate().filter(|(_, key)| !key.starts_with("thread.")) {
@@ -207,9 +207,9 @@ impl Extraction<'_> {
         let keys = Vec::from_iter(keys.iter().filter(is_input));
         let (keys, skipped) = keys.split_at(keys.len().min(INPUT_KEYS_MAX));
         self.found.skipped_keys.extend(skipped.iter().map(ToString::to_string));
-        self.chunk.expect(&Expected {
+        self.chunk.expect(&ExpectedReads {
             columns: keys.iter().map(|key| of_span(key)).collect(),
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         for key in keys {
             let mut found = Vec::new();

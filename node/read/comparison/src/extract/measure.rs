@@ -3,8 +3,8 @@
 use hashbrown::HashMap;
 use model::weight::{HEAVIEST, ONE};
 use query::Result;
-use query::classification::Classified;
-use query::source::{ColumnRef, Expected};
+use query::classification::ClassifiedTraces;
+use query::source::{ColumnRef, ExpectedReads};
 use query::trace_reader::{Groups, NONE, TreeNode};
 use query::value::Static;
 
@@ -38,7 +38,7 @@ struct Inputs {
 struct Meter<'a> {
     grain: Grain,
     kinds: &'a [u64],
-    classified: &'a Classified,
+    classified: &'a ClassifiedTraces,
     inputs: &'a Inputs,
     facts: SpanFacts<'a>,
     sums: Sums,
@@ -152,11 +152,11 @@ impl Extraction<'_> {
                 .copied()
                 .filter(|row| request_of_row[*row as usize] != NONE),
         );
-        self.chunk.expect(&Expected {
+        self.chunk.expect(&ExpectedReads {
             columns: target_columns()
                 .chain([ColumnRef::Duration, ColumnRef::TraceState])
                 .collect(),
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         let durations = self.reader.sparse_numbers(&ColumnRef::Duration, &self.rows)?;
 

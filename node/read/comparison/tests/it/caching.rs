@@ -10,7 +10,7 @@ use model::column::ColumnCow;
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRead, Expected, Note, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ExpectedReads, Note, TimeRange, TraceRows};
 use search::chunk::TableChunk;
 
 use crate::fixture::{NOW, SECOND, pod, table, trace};
@@ -43,7 +43,7 @@ impl Chunk for CachingChunk<'_> {
         self.table.time_range()
     }
 
-    fn expect(&self, expected: &Expected) -> query::Result<()> {
+    fn expect(&self, expected: &ExpectedReads) -> query::Result<()> {
         self.reads.fetch_add(expected.traces.into(), Ordering::Relaxed);
         Ok(())
     }

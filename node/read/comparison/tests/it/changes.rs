@@ -1,6 +1,6 @@
 //! Tests of "what changed?" on written traces: time, place, ranking, and answers without a verdict.
 
-use comparison::answer::Verdict;
+use comparison::answer::ComparisonVerdict;
 use root_causes::{Question, REQUESTS_MAX};
 
 use crate::fixture::{NOW, SECOND, changes, each_second, question, search, table, trace_at};
@@ -58,7 +58,7 @@ fn the_moment_of_a_change_that_is_over_is_found() {
     let healthy = changes(&question(None, 1_400), &spans).result;
     assert_eq!(
         (healthy.verdict, &*healthy.message),
-        (Verdict::Same, "nothing changed in the last hour")
+        (ComparisonVerdict::Same, "nothing changed in the last hour")
     );
 }
 
@@ -109,7 +109,7 @@ fn ago_compares_with_an_earlier_time() {
     };
     assert_eq!(
         [None, Some(3_100 * SECOND)].map(verdict),
-        [Verdict::Same, Verdict::Changed]
+        [ComparisonVerdict::Same, ComparisonVerdict::Changed]
     );
 }
 
@@ -131,7 +131,7 @@ fn too_little_to_compare_is_inconclusive_with_the_reason() {
     ] {
         let result = changes(&question(start, end), spans).result;
         assert!(
-            result.verdict == Verdict::Inconclusive && result.message.contains(reason),
+            result.verdict == ComparisonVerdict::Inconclusive && result.message.contains(reason),
             "{result:?}"
         );
     }
@@ -186,6 +186,9 @@ fn pods_that_the_sample_rarely_meets_are_not_new() {
 fn counts_give_a_verdict_on_rare_operations_and_on_names_with_ids() {
     for names in [400, 3_000] {
         let spans = each_second(0..3_000, |at| format!("1 0 web server Get/{} 0 5", at % names));
-        assert_eq!(changes(&question(None, 3_000), &spans).result.verdict, Verdict::Same);
+        assert_eq!(
+            changes(&question(None, 3_000), &spans).result.verdict,
+            ComparisonVerdict::Same
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use comparison::answer::{Kind, Outcome, Verdict};
+use comparison::answer::{ComparisonVerdict, Kind, Outcome};
 use comparison::differences::Thresholds;
 use futures::FutureExt as _;
 use model::SpanTable;
@@ -82,7 +82,7 @@ fn only_outages_on_a_schedule_are_seasonal() {
         let watch = watched(&spans, Watch::default(), [end]);
         assert_eq!(kinds(&watch).is_empty(), is_seasonal, "{minutes_ago:?}");
         let result = asked(&spans, &watch, None, end);
-        let is_quiet = result.verdict == Verdict::Same;
+        let is_quiet = result.verdict == ComparisonVerdict::Same;
         assert!(
             !is_quiet || (is_seasonal && result.message.ends_with("(seasonal)")),
             "{result:?}"
@@ -139,7 +139,7 @@ fn only_latency_becomes_the_new_baseline() {
         let views = [true, false].map(|has_whole_services| (watch.clone().for_view(has_whole_services), None));
         for (watch, start) in views.into_iter().chain([(watch.clone(), Some(DAY + 2_100))]) {
             let result = asked(&spans, &watch, start, DAY + 2_400);
-            assert_eq!(result.verdict == Verdict::Same, !fails, "{result:?}");
+            assert_eq!(result.verdict == ComparisonVerdict::Same, !fails, "{result:?}");
         }
         let mut scrubbed = watched(&spans, watch, [DAY + 2_460]);
         scrubbed.scrub(|_| Some(Removal::All));
@@ -186,7 +186,7 @@ fn failures_without_a_cause_are_no_all_clear() {
         let result = asked(&spans, &Watch::default(), start, 3_600);
         let expected = "web fails in 25 % of its requests instead of 1";
         assert!(
-            result.verdict == Verdict::Inconclusive && result.message.starts_with(expected),
+            result.verdict == ComparisonVerdict::Inconclusive && result.message.starts_with(expected),
             "{result:?}"
         );
     }
@@ -212,7 +212,11 @@ fn a_detailed_search_is_judged_by_the_requests_in_its_traces() {
             ..question(start, 3_600)
         };
         let result = changes(&asked, &spans).result;
-        assert_eq!(result.verdict == Verdict::Same, plan == "paid", "{start:?}: {result:?}");
+        assert_eq!(
+            result.verdict == ComparisonVerdict::Same,
+            plan == "paid",
+            "{start:?}: {result:?}"
+        );
     }
 }
 
@@ -257,7 +261,7 @@ fn failures_that_fill_the_baseline_or_have_none_are_no_all_clear() {
             };
             let result = changes(&asked, &spans).result;
             assert_eq!(
-                result.verdict == Verdict::Same,
+                result.verdict == ComparisonVerdict::Same,
                 is_same,
                 "{name} {start:?} {filter:?}: {result:?}"
             );
@@ -272,7 +276,7 @@ fn an_outage_in_the_baseline_excuses_no_later_failures() {
     });
     assert_ne!(
         asked(&spans, &Watch::default(), Some(3_300), 3_600).verdict,
-        Verdict::Same
+        ComparisonVerdict::Same
     );
 }
 
@@ -280,7 +284,7 @@ fn an_outage_in_the_baseline_excuses_no_later_failures() {
 fn missing_spans_are_an_outage_only_once_they_cannot_be_late() {
     let spans = each_second(0..ONSET, |_| buy(10, false));
     let verdicts = [90, 270].map(|age| asked(&spans, &Watch::default(), Some(ONSET - 200), ONSET + age).verdict);
-    assert_eq!(verdicts, [Verdict::Inconclusive, Verdict::Changed]);
+    assert_eq!(verdicts, [ComparisonVerdict::Inconclusive, ComparisonVerdict::Changed]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests of "what changed?" where the sample decides, and has several environments.
 
-use comparison::answer::Verdict;
+use comparison::answer::ComparisonVerdict;
 use root_causes::Changes;
 
 use crate::filters::count;
@@ -22,7 +22,7 @@ fn a_shift_of_traffic_to_a_slower_environment_is_no_cause() {
     });
     for start in [Some(300), None] {
         let answer = changes(&question(start, 600), &spans);
-        assert_eq!(answer.result.verdict, Verdict::Same, "{answer:?}");
+        assert_eq!(answer.result.verdict, ComparisonVerdict::Same, "{answer:?}");
     }
     let traces = changes(&question(Some(300), 600), &spans).traces;
     assert_eq!([traces.old, traces.new], [300; 2]);

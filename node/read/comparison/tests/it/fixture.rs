@@ -9,7 +9,7 @@ use comparison::pods::{Inventory, Pod};
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::store::Store;
 use counts::definitions::{ENVIRONMENT, NAMESPACE};
-use counts::{Breakdown, Key, Service, Tally};
+use counts::{Breakdown, Key, Service, SpanTally};
 use futures::FutureExt as _;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
 use model::weight::{ONE, of_trace_state};
@@ -159,11 +159,11 @@ impl Store for Tables<'_> {
                 key.other = (!text(8).is_empty()).then(|| Service::new(&text(0), &text(1), &text(8)));
                 (key, of_trace_state(text(5).as_bytes()).unwrap_or(ONE))
             }));
-            let mut sums: BTreeMap<_, Tally> = BTreeMap::new();
+            let mut sums: BTreeMap<_, SpanTally> = BTreeMap::new();
             for row in rows.into_iter().map(|row| row as usize) {
                 let group = groups.of_row[row] as usize;
                 let (_, weight) = described[group];
-                let tally = Tally::of(
+                let tally = SpanTally::of(
                     nanos[row] as i64,
                     classified.verdict(row as u32).has_own_failure(),
                     weight,

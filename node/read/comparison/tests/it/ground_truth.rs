@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use comparison::answer::{Answer, Finding, Kind, Verdict};
+use comparison::answer::{Answer, ComparisonVerdict, Finding, Kind};
 use comparison::differences::Thresholds;
 use comparison::facts::{Request, Requests};
 use comparison::pods::Pod;
@@ -198,7 +198,7 @@ fn harmless_rollouts_do_not_fail() {
     };
     let scenarios = Vec::from_iter(HARMLESS.into_iter().filter(is_chosen));
     for &scenario in &scenarios {
-        let fails = |answer: &Answer| answer.result.verdict == Verdict::Fail;
+        let fails = |answer: &Answer| answer.result.verdict == ComparisonVerdict::Fail;
         let result = |seed: u64| {
             let answer = pool.simulate(scenario, seed, 5, fails);
             if fails(&answer) {
@@ -208,19 +208,19 @@ fn harmless_rollouts_do_not_fail() {
         };
         let results = Vec::from_iter((0..rounds()).map(result));
         let count = |verdict| results.iter().filter(|result| result.verdict == verdict).count();
-        let worst = [Verdict::Fail, Verdict::Inconclusive]
+        let worst = [ComparisonVerdict::Fail, ComparisonVerdict::Inconclusive]
             .map(|verdict| results.iter().find(|result| result.verdict == verdict));
         let worst = worst.into_iter().flatten().next().map_or("", |result| &result.message);
         println!(
             "{:32} {:3} fail {:3} pass {worst}",
             scenario.to_string(),
-            count(Verdict::Fail),
-            count(Verdict::Pass)
+            count(ComparisonVerdict::Fail),
+            count(ComparisonVerdict::Pass)
         );
-        failed += count(Verdict::Fail) as u64;
+        failed += count(ComparisonVerdict::Fail) as u64;
         let has_traffic = scenario.requests_per_second >= 50.0;
         assert!(
-            !has_traffic || count(Verdict::Pass) * 2 > results.len(),
+            !has_traffic || count(ComparisonVerdict::Pass) * 2 > results.len(),
             "{scenario} does not pass"
         );
     }

@@ -1,7 +1,7 @@
 //! Accuracy of "what changed?": the planted incidents of `vivace load --incident` are named first, and harmless changes
 //! have no cause. `ROUNDS=20` and `--nocapture` print the table in the manual.
 
-use comparison::answer::Verdict;
+use comparison::answer::ComparisonVerdict;
 use root_causes::Changes;
 use traffic::incidents::{HARMLESS, PLANTED};
 use traffic::rollout::{BASELINE_NANOS, Rollout};
@@ -62,7 +62,8 @@ fn harmless_changes_have_no_cause() {
             let is_noted =
                 scenario.detail.is_empty() || answer.notes.iter().any(|note| note.message.contains(scenario.detail));
             // Too few requests may be left to compare when a service sends no spans.
-            let is_quiet = answer.result.verdict == Verdict::Same || answer.result.message.contains("sends no spans");
+            let is_quiet =
+                answer.result.verdict == ComparisonVerdict::Same || answer.result.message.contains("sends no spans");
             if !is_quiet || !answer.causes.is_empty() || !is_noted {
                 println!("{:36} {:?} {:?}", scenario.to_string(), answer.result, answer.notes);
                 alarms += 1;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use comparison::answer::{Outcome, Verdict};
+use comparison::answer::{ComparisonVerdict, Outcome};
 use comparison::scan::{Sample, Scan};
 use comparison::store::Store;
 use futures::FutureExt as _;
@@ -186,11 +186,16 @@ fn a_change_of_the_rate_fails_no_rollout() {
                 let outcomes = rollout_verdicts(seed, weights, change, 0.02);
                 let case = format!("seed {seed}, {weights:?} at {change}: {outcomes:?}");
                 assert!(
-                    outcomes.iter().all(|outcome| outcome.verdict != Verdict::Fail),
+                    outcomes
+                        .iter()
+                        .all(|outcome| outcome.verdict != ComparisonVerdict::Fail),
                     "{case}"
                 );
                 // At 1 %, ten minutes may have too few requests for a pass.
-                assert!(weights[1] == 100 || outcomes[4].verdict == Verdict::Pass, "{case}");
+                assert!(
+                    weights[1] == 100 || outcomes[4].verdict == ComparisonVerdict::Pass,
+                    "{case}"
+                );
             }
         }
     }
@@ -200,6 +205,6 @@ fn a_change_of_the_rate_fails_no_rollout() {
 fn a_bad_release_still_fails_when_the_rate_changes() {
     for weights in [[1, 10], [10, 1]] {
         let [.., last] = rollout_verdicts(0, weights, ROLLOUT + 45, 0.2);
-        assert_eq!(last.verdict, Verdict::Fail, "{weights:?}: {last:?}");
+        assert_eq!(last.verdict, ComparisonVerdict::Fail, "{weights:?}: {last:?}");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of spans that are steadily late, in any part of a system, and of real stops among them.
 
-use comparison::answer::{Outcome, Verdict};
+use comparison::answer::{ComparisonVerdict, Outcome};
 use comparison::differences::Thresholds;
 use futures::FutureExt as _;
 use model::SpanTable;
@@ -97,7 +97,7 @@ fn spans_that_are_steadily_late_change_nothing() {
             let is_mentioned = result.message.contains("seconds late");
             assert_eq!(
                 (result.verdict, is_mentioned),
-                (Verdict::Same, delay > 30),
+                (ComparisonVerdict::Same, delay > 30),
                 "{late:?} {delay}: {result:?}"
             );
         }
@@ -133,13 +133,17 @@ fn late_spans_hide_no_stop() {
             };
             let case = format!("{late} {stopped} {delay}");
             let [soon, _] = system.watch(150, |_| ());
-            assert_ne!(soon.verdict, Verdict::Same, "{case}: {soon:?}");
+            assert_ne!(soon.verdict, ComparisonVerdict::Same, "{case}: {soon:?}");
             let mut causes = Vec::new();
             let results = system.watch(300, |watch| {
                 causes = Vec::from_iter(watch.open_incidents().into_iter().map(|one| one.cause.service));
             });
             assert_eq!(causes, [service], "{case}");
-            assert_eq!(results.map(|result| result.verdict), [Verdict::Changed; 2], "{case}");
+            assert_eq!(
+                results.map(|result| result.verdict),
+                [ComparisonVerdict::Changed; 2],
+                "{case}"
+            );
         }
     }
 }

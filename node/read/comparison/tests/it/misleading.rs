@@ -1,6 +1,6 @@
 //! Traces that mislead an analysis, each put to all three comparisons: a window, a selection and a rollout.
 
-use comparison::answer::{Answer, Split, Verdict};
+use comparison::answer::{Answer, ComparisonVerdict, Split};
 use comparison::differences::Thresholds;
 use comparison::scan::{NEW, Scan};
 use comparison::selection::{Roots, Selection, TRACES_MAX};
@@ -65,8 +65,16 @@ fn answers(old: impl Fn(u64) -> String, new: impl Fn(u64) -> String) -> [String;
 
     let verdicts = [&window.result, &selected.result, &rollout.result].map(|result| result.verdict);
     let expected = match window.causes.is_empty() {
-        true => [Verdict::Same, Verdict::Same, Verdict::Pass],
-        false => [Verdict::Changed, Verdict::Different, Verdict::Fail],
+        true => [
+            ComparisonVerdict::Same,
+            ComparisonVerdict::Same,
+            ComparisonVerdict::Pass,
+        ],
+        false => [
+            ComparisonVerdict::Changed,
+            ComparisonVerdict::Different,
+            ComparisonVerdict::Fail,
+        ],
     };
     assert_eq!(verdicts, expected, "{window:?}\n{selected:?}\n{rollout:?}");
     let first = |answer: &Answer| {

@@ -1,6 +1,6 @@
 //! Tests of whole verdicts, from the pods to the answer: failures that no single fact shows, slow tails, and environments.
 
-use comparison::answer::{Answer, Verdict};
+use comparison::answer::{Answer, ComparisonVerdict};
 use comparison::differences::Thresholds;
 use futures::FutureExt as _;
 use model::SpanTable;
@@ -79,7 +79,7 @@ fn a_new_endpoint_that_fails_does_not_pass_unless_it_is_ignored() {
         let expected = "fail: Pay: fails in 100 % of requests, against 0 % of all requests to the old pods: broken";
         assert_eq!(outcome(&judged(&[&spans], &[])), expected);
         for ignored in ["Pay", "broken"] {
-            assert_eq!(judged(&[&spans], &[ignored]).result.verdict, Verdict::Pass);
+            assert_eq!(judged(&[&spans], &[ignored]).result.verdict, ComparisonVerdict::Pass);
         }
     }
 }
@@ -111,7 +111,7 @@ fn failures_that_the_release_may_not_have_caused_do_not_pass() {
     ] {
         let result = judged(&[&spans], &[]).result;
         assert!(
-            result.verdict == Verdict::Inconclusive && result.message.contains(doubt),
+            result.verdict == ComparisonVerdict::Inconclusive && result.message.contains(doubt),
             "{result:?}"
         );
     }
@@ -126,7 +126,7 @@ fn a_burst_does_not_add_up_with_a_few_more_of_the_usual_failures() {
         let name = ["Get", "List", "Buy", "Find"][number as usize / 4 % 4];
         get(is_usual || is_burst).replace("Get", name)
     });
-    assert_eq!(judged(&[&spans], &[]).result.verdict, Verdict::Inconclusive);
+    assert_eq!(judged(&[&spans], &[]).result.verdict, ComparisonVerdict::Inconclusive);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_pass_does_not_outlast_failures_after_its_checkpoint() {
     let spans = spans("", 450, 1, |_, second, is_new| get(is_new && second >= 800));
     let expected = "inconclusive: no regression until minute 5, but since then: Get: fails in 71 % of requests instead of 0 %: broken";
     assert_eq!(outcome(&judged(&[&spans], &[])), expected);
-    assert_eq!(judged(&[&spans], &["broken"]).result.verdict, Verdict::Pass);
+    assert_eq!(judged(&[&spans], &["broken"]).result.verdict, ComparisonVerdict::Pass);
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn the_baseline_is_the_latest_state_of_the_old_pods() {
             false if second >= ROLLOUT && !stay => String::new(),
             false => get(second >= ROLLOUT - 120 && number % 3 != 0),
         });
-        assert_eq!(judged(&[&spans], &[]).result.verdict, Verdict::Pass, "{stay}");
+        assert_eq!(judged(&[&spans], &[]).result.verdict, ComparisonVerdict::Pass, "{stay}");
     }
     let after_an_outage = spans("", ROLLOUT, 1, |number, second, is_new| {
         get((100..400).contains(&second) || (is_new && number % 10 == 1))
@@ -165,7 +165,7 @@ fn more_requests_to_an_endpoint_that_has_always_failed_are_only_reported() {
     });
     let result = judged(&[&spans], &[]).result;
     assert!(
-        result.verdict == Verdict::Pass && result.message.contains("also fail on the old ones"),
+        result.verdict == ComparisonVerdict::Pass && result.message.contains("also fail on the old ones"),
         "{result:?}"
     );
 }
@@ -173,9 +173,9 @@ fn more_requests_to_an_endpoint_that_has_always_failed_are_only_reported() {
 #[test]
 fn a_thin_slow_tail_fails_unless_all_pods_have_it() {
     for (added, is_shared, expected) in [
-        (900, false, Verdict::Fail),
-        (900, true, Verdict::Pass),
-        (200, false, Verdict::Pass),
+        (900, false, ComparisonVerdict::Fail),
+        (900, true, ComparisonVerdict::Pass),
+        (200, false, ComparisonVerdict::Pass),
     ] {
         let spans = spans("", ROLLOUT, 6, |number, second, is_new| {
             let is_slow = number % 33 == 0 && (is_new || (is_shared && second >= ROLLOUT));
@@ -204,7 +204,8 @@ fn a_slow_tail_seldom_passes_with_little_traffic() {
             });
             judged(&[&spans], &[]).result.verdict
         }));
-        let [fail, pass] = [Verdict::Fail, Verdict::Pass].map(|one| verdicts.iter().filter(|all| **all == one).count());
+        let [fail, pass] = [ComparisonVerdict::Fail, ComparisonVerdict::Pass]
+            .map(|one| verdicts.iter().filter(|all| **all == one).count());
         println!("{count} a second, {usual} slow and {added} more: of {seeds}, {fail} fail and {pass} pass");
         assert!(passed.contains(&(pass as f64 / seeds as f64)), "{verdicts:?}");
         assert!(added > 0.0 || 100 * fail as u64 <= seeds, "{verdicts:?}");
@@ -217,7 +218,7 @@ fn a_slow_warm_up_is_no_tail() {
         let is_slow = is_new && second < ROLLOUT + 140 && number % 3 == 0;
         format!("1 0 @ server Get 0 {}", 20 + 900 * u64::from(is_slow))
     });
-    assert_eq!(judged(&[&spans], &[]).result.verdict, Verdict::Pass);
+    assert_eq!(judged(&[&spans], &[]).result.verdict, ComparisonVerdict::Pass);
 }
 
 #[test]

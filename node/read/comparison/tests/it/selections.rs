@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use comparison::answer::{Answer, Kind, Split, Verdict};
+use comparison::answer::{Answer, ComparisonVerdict, Kind, Split};
 use comparison::differences::Thresholds;
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use model::SpanTable;
@@ -89,7 +89,7 @@ fn without_a_baseline_the_slowest_traces_are_selected_and_their_version_is_repor
 #[test]
 fn an_arbitrary_selection_is_not_different() {
     let answer = explain(r#"{ span.session.id =~ "[01].*" && name = "GET /search" }"#, 3600);
-    assert_eq!(answer.result.verdict, Verdict::Same);
+    assert_eq!(answer.result.verdict, ComparisonVerdict::Same);
 }
 
 #[test]

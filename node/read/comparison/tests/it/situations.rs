@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use comparison::answer::{Kind, Verdict};
+use comparison::answer::{ComparisonVerdict, Kind};
 use comparison::differences::Thresholds;
 use futures::FutureExt as _;
 use model::SpanTable;
@@ -226,11 +226,11 @@ fn assert_invariant(night: &Night) -> usize {
             let is_refuted = failing(120).min(failing(180)) >= 0.1;
             refuted += usize::from(is_refuted);
             assert!(
-                !is_refuted || result.verdict != Verdict::Same,
+                !is_refuted || result.verdict != ComparisonVerdict::Same,
                 "{start:?} {result:?} {case}"
             );
             assert!(
-                !night.is_healthy() || result.verdict != Verdict::Changed,
+                !night.is_healthy() || result.verdict != ComparisonVerdict::Changed,
                 "{result:?} {case}"
             );
         }
@@ -241,9 +241,15 @@ fn assert_invariant(night: &Night) -> usize {
         let is_refuted = new >= 1.6 * old + 0.15;
         refuted += usize::from(is_refuted);
         let result = answer.result;
-        assert!(!is_refuted || result.verdict != Verdict::Pass, "{result:?} {case}");
+        assert!(
+            !is_refuted || result.verdict != ComparisonVerdict::Pass,
+            "{result:?} {case}"
+        );
         let is_innocent = night.release.is_none_or(|flaw| flaw == Flaw::None);
-        assert!(!is_innocent || result.verdict != Verdict::Fail, "{result:?} {case}");
+        assert!(
+            !is_innocent || result.verdict != ComparisonVerdict::Fail,
+            "{result:?} {case}"
+        );
     }
     refuted
 }
@@ -294,8 +300,8 @@ fn healthy_rollouts_with_many_requests_in_each_trace_do_not_fail() {
             is_large: false,
         };
         let results = [80, 140, 200, 320].map(|age| verdict(&store, 600 + age, |_| ()).result);
-        let failed = results.iter().find(|result| result.verdict == Verdict::Fail);
-        let has_passed = results.iter().any(|result| result.verdict == Verdict::Pass);
+        let failed = results.iter().find(|result| result.verdict == ComparisonVerdict::Fail);
+        let has_passed = results.iter().any(|result| result.verdict == ComparisonVerdict::Pass);
         verdicts[failed.map_or(1 + usize::from(has_passed), |_| 0)] += 1;
         if failed.is_some() || !has_passed {
             println!("seed {seed}: {:?}", failed.unwrap_or(&results[3]));

@@ -1,6 +1,6 @@
 //! Tests of the verdict rules that the ground-truth scenarios do not cover.
 
-use comparison::answer::{Answer, Verdict};
+use comparison::answer::{Answer, ComparisonVerdict};
 use comparison::differences::Thresholds;
 use comparison::scan::{NEW, Scan};
 use query::source::TimeRange;
@@ -53,32 +53,32 @@ fn some_findings_are_only_reported() {
     for (answer, verdict, finding) in [
         (
             answer(PLAIN, 280, SLOW, &[]),
-            Verdict::Fail,
+            ComparisonVerdict::Fail,
             "Get: waits 45 ms for SELECT instead of 5",
         ),
         (
             answer(PLAIN, 280, SLOW, &["SELECT"]),
-            Verdict::Pass,
+            ComparisonVerdict::Pass,
             "Get: waits 45 ms for SELECT instead of 5",
         ),
         (
             answer(PLAIN, 101, SLOW, &[]),
-            Verdict::Inconclusive,
+            ComparisonVerdict::Inconclusive,
             "Get: waits 45 ms for SELECT instead of 5",
         ),
         (
             answer(PLAIN, 101, SLOW, &["SELECT"]),
-            Verdict::Pass,
+            ComparisonVerdict::Pass,
             "Get: waits 45 ms for SELECT instead of 5",
         ),
         (
             answer(PLAIN, 101, FAILING, &[]),
-            Verdict::Fail,
+            ComparisonVerdict::Fail,
             "Get: fails in 100 % of requests instead of 0 %: broken",
         ),
         (
             answer(PLAIN, 280, &feature, &[]),
-            Verdict::Pass,
+            ComparisonVerdict::Pass,
             "Get: 1 call of Audit instead of 0",
         ),
     ] {
@@ -90,19 +90,22 @@ fn some_findings_are_only_reported() {
 #[test]
 fn a_call_that_is_only_no_longer_traced_does_not_fail() {
     let answer = answer(PLAIN, 280, "1 0 cart server Get 0 10", &[]);
-    assert_eq!((answer.result.verdict, answer.findings.len()), (Verdict::Pass, 2));
+    assert_eq!(
+        (answer.result.verdict, answer.findings.len()),
+        (ComparisonVerdict::Pass, 2)
+    );
 }
 
 #[test]
 fn too_few_old_requests_never_pass() {
-    assert_eq!(answer(PLAIN, 20, PLAIN, &[]).result.verdict, Verdict::Pass);
+    assert_eq!(answer(PLAIN, 20, PLAIN, &[]).result.verdict, ComparisonVerdict::Pass);
     for (old, reason) in [
         (19, "Get has 180 new and 19 old requests"),
         (0, "the old side has no requests"),
     ] {
         let result = answer(PLAIN, old, PLAIN, &[]).result;
         assert!(
-            result.verdict == Verdict::Inconclusive && result.message.contains(reason),
+            result.verdict == ComparisonVerdict::Inconclusive && result.message.contains(reason),
             "{result:?}"
         );
     }
@@ -114,7 +117,7 @@ fn the_rarest_operations_and_calls_are_left_out_and_counted() {
     let many = answer(named_by_id, 280, named_by_id, &[]);
     assert_eq!(
         (many.result.verdict, many.operations.len(), many.left_out),
-        (Verdict::Inconclusive, 200, 80)
+        (ComparisonVerdict::Inconclusive, 200, 80)
     );
     assert!(many.result.message.contains("keep ids out of span names"));
 

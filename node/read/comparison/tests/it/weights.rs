@@ -1,6 +1,6 @@
 //! Tests of rollouts and "what changed?" on traces that their senders have sampled unequally.
 
-use comparison::answer::{Answer, Verdict};
+use comparison::answer::{Answer, ComparisonVerdict};
 use comparison::differences::Thresholds;
 use comparison::scan::{NEW, Scan};
 use query::source::TimeRange;
@@ -59,11 +59,11 @@ fn window(old: impl Fn(u64) -> String, new: impl Fn(u64) -> String) -> Changes {
 #[test]
 fn a_few_more_errors_that_were_all_kept_are_no_regression() {
     let answer = rollout(keeping_errors(1, 100), keeping_errors(4, 100));
-    assert_eq!(answer.result.verdict, Verdict::Pass, "{answer:?}");
+    assert_eq!(answer.result.verdict, ComparisonVerdict::Pass, "{answer:?}");
     let sides = [&answer.operations[0].old, &answer.operations[0].new];
     assert_eq!(sides.map(|side| side.as_ref().unwrap().errors), [0.0011, 0.0066]);
     let answer = window(keeping_errors(1, 100), keeping_errors(4, 100));
-    assert_eq!(answer.result.verdict, Verdict::Same, "{answer:?}");
+    assert_eq!(answer.result.verdict, ComparisonVerdict::Same, "{answer:?}");
 }
 
 #[test]
@@ -83,11 +83,11 @@ fn a_rise_in_errors_is_quoted_as_before_sampling() {
 #[test]
 fn slow_requests_that_were_all_kept_are_no_median_and_no_tail() {
     let answer = rollout(keeping_slow(0, 100), keeping_slow(6, 100));
-    assert_eq!(answer.result.verdict, Verdict::Pass, "{answer:?}");
+    assert_eq!(answer.result.verdict, ComparisonVerdict::Pass, "{answer:?}");
     assert_eq!(answer.operations[0].new.as_ref().unwrap().p95, 10.0);
     assert_eq!(
         window(keeping_slow(0, 100), keeping_slow(6, 100)).result.verdict,
-        Verdict::Same
+        ComparisonVerdict::Same
     );
 }
 
@@ -98,7 +98,10 @@ fn slow_requests_that_were_all_kept_hide_no_slower_median() {
         window(keeping_slow(6, 100), slower).result.message,
         "cart takes 300 ms instead of 10 for Get"
     );
-    assert_eq!(rollout(keeping_slow(6, 100), slower).result.verdict, Verdict::Fail);
+    assert_eq!(
+        rollout(keeping_slow(6, 100), slower).result.verdict,
+        ComparisonVerdict::Fail
+    );
 }
 
 #[test]
@@ -115,7 +118,7 @@ fn a_few_heavy_traces_are_no_evidence() {
 fn a_changed_sampler_neither_fails_a_release_nor_hides_its_errors() {
     // 11.1 % instead of 10 % is large enough, but chance.
     let same = rollout(keeping_errors(1, 1), keeping_errors(5, 8));
-    assert_eq!(same.result.verdict, Verdict::Pass, "{same:?}");
+    assert_eq!(same.result.verdict, ComparisonVerdict::Pass, "{same:?}");
     let worse = rollout(keeping_errors(5, 20), keeping_errors(4, 1));
     assert_eq!(
         worse.result.message,

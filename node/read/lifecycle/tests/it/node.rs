@@ -241,9 +241,9 @@ impl Node {
         let (host, compactor) = (&self.host, &self.host.fixture.compactor());
         if let Some(erasure) = self.eraser.next_planned(compactor) {
             self.eraser.erase(host, compactor, runner, erasure).await;
-        } else if let Some(claim) = self.thinner.next_planned(compactor) {
+        } else if let Some(reservation) = self.thinner.next_planned(compactor) {
             let before = host.catalog().view();
-            self.thinner.thin(host, compactor, runner, claim).await;
+            self.thinner.thin(host, compactor, runner, reservation).await;
             let (after, tenant) = (host.catalog().view(), &host.fixture.tenant);
             // The step may have merged the block with another one instead.
             let mut new = after

@@ -6,7 +6,7 @@ use model::weight::ONE;
 
 use super::{Codec, Malformed, Read, read_bytes};
 use crate::metrics::distinct::DistinctValues;
-use crate::metrics::partial::{Bucket, Measured, Timeline};
+use crate::metrics::partial::{Bucket, MeasuredValues, Timeline};
 use crate::metrics::sketch::{Form, Sketch, VALUES_MAX};
 
 /// The codes of single values follow, with two bytes each.
@@ -92,7 +92,7 @@ impl Codec for DistinctValues {
 }
 
 /// The sums take 40 bytes, and a percentile has none.
-impl Codec for Measured {
+impl Codec for MeasuredValues {
     fn write(&self, out: &mut Vec<u8>) {
         let Self {
             min,

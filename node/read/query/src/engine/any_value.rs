@@ -16,7 +16,7 @@ use crate::field::{Field, Intrinsic, Name, PRECEDENCE, scope_repeats};
 use crate::matcher::Matcher;
 use crate::predicate::may_match_field;
 use crate::rowset::RowSet;
-use crate::source::{ColumnRead, ColumnRef, Expected, Reuse, ValueTest};
+use crate::source::{ColumnRead, ColumnRef, ExpectedReads, Reuse, ValueTest};
 use crate::value::Static;
 
 /// The intrinsics that `.*` covers.
@@ -79,9 +79,9 @@ pub(super) fn rows(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, w
     let columns = Vec::from_iter(fields.iter().filter_map(column_of));
     let mut found = RowSet::empty(ctx.rows);
     for columns in columns.chunks(PREFETCHED_MAX) {
-        ctx.chunk.expect(&Expected {
+        ctx.chunk.expect(&ExpectedReads {
             columns: columns.to_vec(),
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         for column in columns {
             ctx.budget.check()?;

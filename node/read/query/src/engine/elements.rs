@@ -14,7 +14,7 @@ use super::context::{Context, Ints};
 use super::filter::{filter, per_row};
 use super::physical::{Physical, positions, raw_value, span_id_value};
 use super::read::Reader;
-use super::row_expr::{Cell, is_true};
+use super::row_expr::{ExprValue, is_true};
 use crate::ast::LogicOp;
 use crate::elements::{Choice, Choices, Condition, SameElement, element_scope};
 use crate::error::{Error, Result};
@@ -97,7 +97,7 @@ fn is_settled(choice: &Choice, all: &Reader<'_>) -> bool {
 }
 
 impl<'c> Chosen<'c> {
-    pub(super) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<Cell> {
+    pub(super) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<ExprValue> {
         let mut best_rank = None;
         let mut best = Static::Nil;
         let mut rank_element = |element: &[Static]| {
@@ -120,8 +120,8 @@ impl<'c> Chosen<'c> {
     }
 }
 
-fn cell(value: Static) -> Cell {
-    Cell { value, each: true }
+fn cell(value: Static) -> ExprValue {
+    ExprValue { value, each: true }
 }
 
 /// A [`Condition`] bound to a chunk.

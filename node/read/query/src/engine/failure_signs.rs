@@ -15,7 +15,7 @@ use crate::error::Result;
 use crate::field::{Field, Intrinsic};
 use crate::matcher::Matcher;
 use crate::rowset::RowSet;
-use crate::source::{ColumnRef, Expected};
+use crate::source::{ColumnRef, ExpectedReads};
 use crate::trace_reader::TraceReader;
 use crate::value::{CompareOp, Static, Status};
 
@@ -48,10 +48,10 @@ impl Context<'_> {
     fn rows_with_signs(&self, rules: &Arc<Rules>) -> Result<RowSet> {
         let mut attributes = possible_attributes(self.chunk, rules, Extent::Requests)?;
         attributes.retain(|attribute| attribute.has_failure_signs());
-        self.chunk.expect(&Expected {
+        self.chunk.expect(&ExpectedReads {
             columns: attributes.iter().map(column_of).chain([ColumnRef::Status]).collect(),
             traces: true,
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         let mut rows = self.error_rows()?;
         let reader = TraceReader::new(self.chunk, self.budget).uncached();

@@ -25,7 +25,7 @@ use crate::interrupt::interruptible;
 use crate::matcher::Matcher;
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Distinct};
+use crate::source::{Chunk, ColumnRef, ColumnValues};
 use crate::value::{CompareOp, Static};
 
 /// The rows of `within` that satisfy `predicate`.
@@ -122,20 +122,20 @@ fn rows_with_value(ctx: &Context<'_>, field: &Field, within: &RowSet) -> Result<
 pub(crate) fn may_satisfy(chunk: &dyn Chunk, column: &ColumnRef, matcher: &Matcher) -> bool {
     let is_costly = |text_bytes: usize| matcher.steps_per_byte().saturating_mul(text_bytes) > PRUNING_STEPS_MAX;
     chunk.may_satisfy(column, &|distinct| match distinct {
-        Distinct::Values(values) if matcher.steps_per_byte() > 0 && is_costly(text_bytes(&values)) => true,
-        Distinct::Values(DictView::Bytes { offsets, bytes }) => {
+        ColumnValues::Values(values) if matcher.steps_per_byte() > 0 && is_costly(text_bytes(&values)) => true,
+        ColumnValues::Values(DictView::Bytes { offsets, bytes }) => {
             (0..offsets.len().saturating_sub(1)).any(|id| matcher.accepts_bytes(slice_at(offsets, bytes, id)))
         }
-        Distinct::Values(DictView::Values(values)) => values.iter().flatten().any(|value| match value {
+        ColumnValues::Values(DictView::Values(values)) => values.iter().flatten().any(|value| match value {
             Value::String(text) => matcher.accepts_str(text),
             value => !matches!(
                 verdict(matcher, &plain_value(value), true),
-                Verdict::Absent | Verdict::No
+                ValueMatch::Absent | ValueMatch::No
             ),
         }),
-        Distinct::Ranges(ranges) => ranges
+        ColumnValues::Ranges(ranges) => ranges
             .iter()
-            .any(|(first, last)| matcher.accepts_range(*first, *last) != column::Verdict::No),
+            .any(|(first, last)| matcher.accepts_range(*first, *last) != column::FilterOutcome::No),
     })
 }
 
@@ -264,20 +264,20 @@ fn match_distinct_values(
     if (missing != Static::Nil && matcher.accepts_static(&missing)) || ctx.has_read(&column) {
         return Ok(None);
     }
-    let judge = |distinct: Distinct<'_>| match distinct {
-        Distinct::Values(dict) => {
+    let judge = |distinct: ColumnValues<'_>| match distinct {
+        ColumnValues::Values(dict) => {
             let verdicts = dict_verdicts(&dict, matcher, logical_type, false).into_iter();
             let is_kept = |verdict| match verdict {
-                Verdict::Yes => column::Verdict::Yes,
-                Verdict::Absent | Verdict::No | Verdict::Some => column::Verdict::No,
+                ValueMatch::Yes => column::FilterOutcome::Yes,
+                ValueMatch::Absent | ValueMatch::No | ValueMatch::Some => column::FilterOutcome::No,
             };
             verdicts.map(is_kept).collect()
         }
         // Numbers that encode another type must be checked one by one.
-        Distinct::Ranges(ranges) if matches!(logical_type, LogicalType::Status | LogicalType::Kind) => {
-            vec![column::Verdict::Unsure; ranges.len()]
+        ColumnValues::Ranges(ranges) if matches!(logical_type, LogicalType::Status | LogicalType::Kind) => {
+            vec![column::FilterOutcome::Unsure; ranges.len()]
         }
-        Distinct::Ranges(ranges) => ranges
+        ColumnValues::Ranges(ranges) => ranges
             .iter()
             .map(|(first, last)| match logical_type {
                 LogicalType::Duration => matcher.accepts_range((*first).max(0), (*last).max(0)),
@@ -366,7 +366,7 @@ fn per_trace(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSe
 
 /// A matcher's result for one stored value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum ValueMatch {
     /// There is no value.
     Absent,
     No,
@@ -375,24 +375,24 @@ enum Verdict {
     Some,
 }
 
-impl Verdict {
-    fn of(is_accepted: bool) -> Verdict {
-        if is_accepted { Verdict::Yes } else { Verdict::No }
+impl ValueMatch {
+    fn of(is_accepted: bool) -> ValueMatch {
+        if is_accepted { ValueMatch::Yes } else { ValueMatch::No }
     }
 }
 
-fn verdict(matcher: &Matcher, value: &Static, each: bool) -> Verdict {
+fn verdict(matcher: &Matcher, value: &Static, each: bool) -> ValueMatch {
     match value {
-        Static::Nil => Verdict::Absent,
+        Static::Nil => ValueMatch::Absent,
         Static::List(items) => {
             let yes = items.iter().filter(|item| matcher.accepts_static(item)).count();
             match (yes, matcher.wants_all() && !each) {
-                (0, _) => Verdict::No,
-                (n, true) if n < items.len() => Verdict::Some,
-                _ => Verdict::Yes,
+                (0, _) => ValueMatch::No,
+                (n, true) if n < items.len() => ValueMatch::Some,
+                _ => ValueMatch::Yes,
             }
         }
-        single => Verdict::of(matcher.accepts_static(single)),
+        single => ValueMatch::of(matcher.accepts_static(single)),
     }
 }
 
@@ -420,14 +420,14 @@ pub(super) fn match_group(
             continue;
         }
         let judge = BoundMatcher::new(&view, matcher, group);
-        if needs_only_matches && matches!(view.values, Values::Dict { .. }) && !judge.by_id.contains(&Verdict::Yes) {
+        if needs_only_matches && matches!(view.values, Values::Dict { .. }) && !judge.by_id.contains(&ValueMatch::Yes) {
             continue;
         }
         match view.rows {
             Rows::All => {
-                matched.add_all(&judge.dense(within, |v| v == Verdict::Yes));
+                matched.add_all(&judge.dense(within, |v| v == ValueMatch::Yes));
                 if need_present {
-                    present.add_all(&judge.dense(within, |v| v != Verdict::Absent));
+                    present.add_all(&judge.dense(within, |v| v != ValueMatch::Absent));
                 }
                 // With one value per row, only `Yes` matches. A row cannot match in one column and fail in another, because
                 // an attribute has one type per span.
@@ -435,10 +435,10 @@ pub(super) fn match_group(
             Rows::Sparse(at_rows) => {
                 for (at, row) in at_rows.iter().enumerate() {
                     match judge.at(at) {
-                        Verdict::Absent => continue,
-                        Verdict::Yes => matched.insert(*row),
-                        Verdict::No | Verdict::Some if wants_all => failed.insert(*row),
-                        Verdict::No | Verdict::Some => {}
+                        ValueMatch::Absent => continue,
+                        ValueMatch::Yes => matched.insert(*row),
+                        ValueMatch::No | ValueMatch::Some if wants_all => failed.insert(*row),
+                        ValueMatch::No | ValueMatch::Some => {}
                     }
                     if need_present {
                         present.insert(*row);
@@ -473,7 +473,7 @@ struct BoundMatcher<'v> {
     logical_type: LogicalType,
     each: bool,
     /// By dictionary id, for dictionary columns.
-    by_id: Vec<Verdict>,
+    by_id: Vec<ValueMatch>,
     /// The literal parsed as a span id, if the comparison can be made on the raw bytes.
     id: Option<(CompareOp, [u8; 8])>,
 }
@@ -505,15 +505,19 @@ impl<'v> BoundMatcher<'v> {
     }
 
     #[inline]
-    fn at(&self, at: usize) -> Verdict {
+    fn at(&self, at: usize) -> ValueMatch {
         match &self.values {
             Values::Dict { ids, .. } => self.verdict_of_id(ids[at]),
-            Values::Bytes { offsets, bytes } => Verdict::of(self.matcher.accepts_bytes(slice_at(offsets, bytes, at))),
-            Values::Int(values) => Verdict::of(self.accepts_int(values[at])),
-            Values::Double(values) => Verdict::of(self.matcher.accepts_double(values[at])),
-            Values::Bool(values) => Verdict::of(self.matcher.accepts_bool(values[at])),
+            Values::Bytes { offsets, bytes } => {
+                ValueMatch::of(self.matcher.accepts_bytes(slice_at(offsets, bytes, at)))
+            }
+            Values::Int(values) => ValueMatch::of(self.accepts_int(values[at])),
+            Values::Double(values) => ValueMatch::of(self.matcher.accepts_double(values[at])),
+            Values::Bool(values) => ValueMatch::of(self.matcher.accepts_bool(values[at])),
             Values::Fixed8(values) => self.verdict_of_span_id(values[at]),
-            Values::Fixed16(values) => Verdict::of(self.matcher.accepts_str(&model::TraceId(values[at]).to_string())),
+            Values::Fixed16(values) => {
+                ValueMatch::of(self.matcher.accepts_str(&model::TraceId(values[at]).to_string()))
+            }
             Values::Raw { offsets, bytes } => {
                 verdict(self.matcher, &raw_value(slice_at(offsets, bytes, at)), self.each)
             }
@@ -521,21 +525,21 @@ impl<'v> BoundMatcher<'v> {
     }
 
     /// The rows whose verdict satisfies `wanted`, for a view with a value per row. Exact only for the rows of `within`.
-    fn dense(&self, within: &RowSet, wanted: impl Fn(Verdict) -> bool) -> RowSet {
+    fn dense(&self, within: &RowSet, wanted: impl Fn(ValueMatch) -> bool) -> RowSet {
         match &self.values {
             Values::Dict { ids, .. } => {
                 let table: Vec<bool> = self.by_id.iter().map(|v| wanted(*v)).collect();
-                let absent = wanted(Verdict::Absent);
+                let absent = wanted(ValueMatch::Absent);
                 RowSet::from_values_within(ids, within, |id| table.get(id as usize).copied().unwrap_or(absent))
             }
             Values::Int(values) if matches!(self.logical_type, LogicalType::Status | LogicalType::Kind) => {
-                let is_wanted = |code: i64| wanted(Verdict::of(self.accepts_int(code)));
+                let is_wanted = |code: i64| wanted(ValueMatch::of(self.accepts_int(code)));
                 let by_code = [0, 1, 2, 3, 4, 5].map(is_wanted);
                 let known = |code: i64| by_code.get(usize::try_from(code).ok()?).copied();
                 RowSet::from_values_within(values, within, |code| known(code).unwrap_or_else(|| is_wanted(code)))
             }
             Values::Int(values) => {
-                let (yes, no) = (wanted(Verdict::Yes), wanted(Verdict::No));
+                let (yes, no) = (wanted(ValueMatch::Yes), wanted(ValueMatch::No));
                 let memo = RefCell::new(HashMap::new());
                 RowSet::from_values_within(values, within, |v| {
                     let is_accepted = match self.matcher.is_slow_with_numbers() {
@@ -549,15 +553,15 @@ impl<'v> BoundMatcher<'v> {
         }
     }
 
-    fn verdict_of_id(&self, id: u32) -> Verdict {
-        self.by_id.get(id as usize).copied().unwrap_or(Verdict::Absent)
+    fn verdict_of_id(&self, id: u32) -> ValueMatch {
+        self.by_id.get(id as usize).copied().unwrap_or(ValueMatch::Absent)
     }
 
-    fn verdict_of_span_id(&self, id: [u8; 8]) -> Verdict {
+    fn verdict_of_span_id(&self, id: [u8; 8]) -> ValueMatch {
         if id == [0; 8] {
-            return Verdict::Absent;
+            return ValueMatch::Absent;
         }
-        Verdict::of(match self.id {
+        ValueMatch::of(match self.id {
             Some((CompareOp::Ne, wanted)) => id != wanted,
             Some((_, wanted)) => id == wanted,
             None => self.matcher.accepts_str(&SpanId(id).to_string()),
@@ -586,22 +590,22 @@ impl<'v> BoundMatcher<'v> {
     }
 }
 
-fn dict_verdicts(dict: &DictView<'_>, matcher: &Matcher, logical_type: LogicalType, each: bool) -> Vec<Verdict> {
+fn dict_verdicts(dict: &DictView<'_>, matcher: &Matcher, logical_type: LogicalType, each: bool) -> Vec<ValueMatch> {
     match dict {
         DictView::Bytes { offsets, bytes } if let Some(accepted) = matcher.accepted_texts(offsets, bytes) => {
-            let mut verdicts = vec![Verdict::No; dict.len()];
-            accepted.into_iter().for_each(|id| verdicts[id] = Verdict::Yes);
+            let mut verdicts = vec![ValueMatch::No; dict.len()];
+            accepted.into_iter().for_each(|id| verdicts[id] = ValueMatch::Yes);
             verdicts
         }
         DictView::Bytes { offsets, bytes } => (0..dict.len())
-            .map(|id| Verdict::of(matcher.accepts_bytes(slice_at(offsets, bytes, id))))
+            .map(|id| ValueMatch::of(matcher.accepts_bytes(slice_at(offsets, bytes, id))))
             .collect(),
         DictView::Values(values) => values
             .iter()
             .map(|value| match value {
-                None => Verdict::Absent,
+                None => ValueMatch::Absent,
                 Some(Value::Int(v)) => verdict(matcher, &logical_type.of_int(*v), each),
-                Some(Value::String(text)) => Verdict::of(matcher.accepts_str(text)),
+                Some(Value::String(text)) => ValueMatch::of(matcher.accepts_str(text)),
                 Some(value) => verdict(matcher, &plain_value(value), each),
             })
             .collect(),

@@ -18,7 +18,7 @@ use crate::field::Intrinsic;
 use crate::field::source::{Source, StepName, StepValue};
 use crate::prices::Rates;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRead, ColumnRef, Expected, Reuse};
+use crate::source::{Chunk, ColumnRead, ColumnRef, ExpectedReads, Reuse};
 use crate::value::Static;
 
 const CACHE_NAME: &str = "llm steps";
@@ -67,9 +67,9 @@ impl<'c> Context<'c> {
             return Ok(None);
         }
         let keys = Vec::from_iter(llm::keys().filter(may_be_there));
-        self.chunk.expect(&Expected {
+        self.chunk.expect(&ExpectedReads {
             columns: keys.iter().copied().map(span_column).collect(),
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         let read = |key: &&str| {
             self.budget.check()?;

@@ -10,9 +10,9 @@ use super::templated::inputs_of;
 use crate::field::source::{Computed, Source, TreeValue};
 use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::{Predicate, attribute_columns};
-use crate::source::{ColumnRef, Expected};
+use crate::source::{ColumnRef, ExpectedReads};
 
-impl Expected {
+impl ExpectedReads {
     /// The columns from which an intrinsic without a column of its own is computed.
     pub(crate) fn computed(value: Computed) -> Self {
         let mut columns = vec![ColumnRef::ParentSpanId];
@@ -74,7 +74,7 @@ impl Expected {
         }
     }
 
-    pub(crate) fn add(&mut self, other: Expected) {
+    pub(crate) fn add(&mut self, other: ExpectedReads) {
         self.columns.extend(other.columns);
         self.filters_durations |= other.filters_durations;
         self.traces |= other.traces;

@@ -13,7 +13,7 @@ use super::filter::per_row;
 use super::llm::{Ancestors, Costs, source_columns};
 use super::physical::{LogicalType, Physical, row_values, span_id_value};
 use super::request_scope::RequestValues;
-use super::row_expr::{Cell, Program, is_true};
+use super::row_expr::{ExprValue, Program, is_true};
 use super::templated::Templated;
 use super::tree::{NONE, Tree};
 use crate::elements::Choices;
@@ -22,7 +22,7 @@ use crate::field::source::{Computed, Source, TreeValue};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::predicate::attribute_columns;
 use crate::rowset::RowSet;
-use crate::source::{ColumnRef, Expected};
+use crate::source::{ColumnRef, ExpectedReads};
 use crate::value::Static;
 
 /// Where the values of one field come from.
@@ -132,7 +132,7 @@ impl<'c> Reader<'c> {
                 if groups.is_empty() {
                     return Ok(Reader::optional(groups));
                 }
-                ctx.chunk.expect(&Expected::computed(Computed::TraceDuration))?;
+                ctx.chunk.expect(&ExpectedReads::computed(Computed::TraceDuration))?;
                 Reader::OfRoot(Reader::optional(groups).into())
             }
             Name::Request(key) => {
@@ -141,7 +141,7 @@ impl<'c> Reader<'c> {
                 let Some(group) = groups.first() else {
                     return Ok(Reader::optional(groups));
                 };
-                let mut expected = Expected::computed(Computed::InTree(TreeValue::Parent));
+                let mut expected = ExpectedReads::computed(Computed::InTree(TreeValue::Parent));
                 expected.columns.extend([ColumnRef::Kind, service_column()]);
                 ctx.chunk.expect(&expected)?;
                 let values = RequestValues::new(ctx.rows, group);
@@ -176,7 +176,7 @@ impl<'c> Reader<'c> {
                 Reader::Columns { groups, missing }
             }
             Source::Computed(value) => {
-                ctx.chunk.expect(&Expected::computed(value))?;
+                ctx.chunk.expect(&ExpectedReads::computed(value))?;
                 Reader::Computed(value)
             }
             Source::Step(value) => derived(ctx.step_column(value)?),
@@ -187,7 +187,7 @@ impl<'c> Reader<'c> {
                     return Ok(Reader::optional(groups));
                 }
                 ctx.chunk
-                    .expect(&Expected::computed(Computed::InTree(TreeValue::Parent)))?;
+                    .expect(&ExpectedReads::computed(Computed::InTree(TreeValue::Parent)))?;
                 let ancestors = Ancestors::new(ctx.rows, &groups);
                 Reader::Inherited(Reader::optional(groups).into(), ancestors)
             }
@@ -197,8 +197,8 @@ impl<'c> Reader<'c> {
         })
     }
 
-    fn read_at(&self, ctx: &Context<'c>, row: Option<u32>) -> Result<Cell> {
-        row.map_or(Ok(Cell::new(Static::Nil)), |row| self.read(ctx, row))
+    fn read_at(&self, ctx: &Context<'c>, row: Option<u32>) -> Result<ExprValue> {
+        row.map_or(Ok(ExprValue::new(Static::Nil)), |row| self.read(ctx, row))
     }
 
     /// The dictionary ids of all rows, if they alone decide the value, and whether the field is read at the parent's row.
@@ -219,24 +219,24 @@ impl<'c> Reader<'c> {
         }
     }
 
-    pub(crate) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<Cell> {
+    pub(crate) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<ExprValue> {
         match self {
             Reader::Columns { groups, missing } => {
                 for group in groups {
                     let value = row_values(&group.columns, row, group.logical_type);
                     if value != Static::Nil {
-                        return Ok(Cell {
+                        return Ok(ExprValue {
                             value,
                             each: group.each,
                         });
                     }
                 }
-                Ok(Cell::new(missing.clone()))
+                Ok(ExprValue::new(missing.clone()))
             }
             Reader::Chosen(chosen) => chosen.read(ctx, row),
-            Reader::Computed(which) => computed(ctx, *which, row).map(Cell::new),
-            Reader::Templated(templated) => templated.read(ctx, row).map(Cell::new),
-            Reader::Cost(costs) => costs.read(ctx, row).map(Cell::new),
+            Reader::Computed(which) => computed(ctx, *which, row).map(ExprValue::new),
+            Reader::Templated(templated) => templated.read(ctx, row).map(ExprValue::new),
+            Reader::Cost(costs) => costs.read(ctx, row).map(ExprValue::new),
             Reader::OfRoot(own) => own.read_at(ctx, ctx.summary(ctx.traces()?.ordinals[row as usize])?.root),
             Reader::OfRequest(own, values) => own.read_at(ctx, values.find(ctx, row)?),
             Reader::Inherited(own, ancestors) => own.read_at(ctx, ancestors.nearest(ctx, row)?),
@@ -312,7 +312,7 @@ impl<'p, 'c> Runner<'p, 'c> {
         Ok(Runner { program, readers })
     }
 
-    pub(crate) fn run(&self, ctx: &Context<'c>, row: u32) -> Result<Cell> {
+    pub(crate) fn run(&self, ctx: &Context<'c>, row: u32) -> Result<ExprValue> {
         self.program.run(&mut |slot| self.readers[slot].read(ctx, row))
     }
 

@@ -13,16 +13,16 @@ use crate::value::{CompareOp, Static};
 
 /// A value and, for a list, how its elements are compared.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Cell {
+pub(crate) struct ExprValue {
     pub(crate) value: Static,
     /// The list has one element per event or link, each of which may satisfy a comparison alone; an array must satisfy
     /// `!=` and `!~` as a whole.
     pub(crate) each: bool,
 }
 
-impl Cell {
-    pub(crate) fn new(value: Static) -> Cell {
-        Cell { value, each: false }
+impl ExprValue {
+    pub(crate) fn new(value: Static) -> ExprValue {
+        ExprValue { value, each: false }
     }
 
     /// The elements of a list, or the one value; nil has none.
@@ -30,7 +30,7 @@ impl Cell {
         self.value.items()
     }
 
-    /// Whether the matcher accepts any element or, for `!=` and `!~` on an array, all of them; see [`Cell::each`].
+    /// Whether the matcher accepts any element or, for `!=` and `!~` on an array, all of them; see [`ExprValue::each`].
     pub(crate) fn satisfies(&self, matcher: &Matcher) -> bool {
         let items = self.items();
         match matcher.wants_all() && !self.each {
@@ -74,7 +74,7 @@ impl Program {
     }
 
     /// Evaluates the expression; `read` returns the value of a field by its index in [`Program::fields`].
-    pub(crate) fn run(&self, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell> {
+    pub(crate) fn run(&self, read: &mut dyn FnMut(usize) -> Result<ExprValue>) -> Result<ExprValue> {
         run(&self.root, read)
     }
 }
@@ -83,7 +83,7 @@ impl Program {
 /// rejected.
 pub(crate) fn constant(expr: &Expr) -> Static {
     let program = Program::new(expr);
-    let value = program.and_then(|program| program.run(&mut |_| Ok(Cell::new(Static::Nil))));
+    let value = program.and_then(|program| program.run(&mut |_| Ok(ExprValue::new(Static::Nil))));
     value.map_or(Static::Nil, |cell| cell.value)
 }
 
@@ -134,10 +134,10 @@ fn lower(expr: &Expr, fields: &mut FieldSet) -> Result<Node> {
     })
 }
 
-fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell> {
-    let truth = |value: bool| Ok(Cell::new(Static::Bool(value)));
+fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<ExprValue>) -> Result<ExprValue> {
+    let truth = |value: bool| Ok(ExprValue::new(Static::Bool(value)));
     match node {
-        Node::Static(value) => Ok(Cell::new(value.clone())),
+        Node::Static(value) => Ok(ExprValue::new(value.clone())),
         Node::Field(slot) => read(*slot),
         Node::Not(inner) => {
             let cell = run(inner, read)?;
@@ -145,11 +145,11 @@ fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell>
                 Static::Bool(value) => Static::Bool(!value),
                 _ => Static::Nil,
             });
-            Ok(Cell { value, each: cell.each })
+            Ok(ExprValue { value, each: cell.each })
         }
         Node::Neg(inner) => {
             let cell = run(inner, read)?;
-            Ok(Cell {
+            Ok(ExprValue {
                 value: map(&cell.value, negate),
                 each: cell.each,
             })
@@ -175,13 +175,13 @@ fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell>
                 (single, list @ Static::List(_)) => map(list, |item| arith(*op, single, item)),
                 (a, b) => arith(*op, a, b),
             };
-            Ok(Cell { value, each })
+            Ok(ExprValue { value, each })
         }
     }
 }
 
 /// Whether a value in a boolean context is true; an array is true if any element is.
-pub(crate) fn is_true(cell: &Cell) -> bool {
+pub(crate) fn is_true(cell: &ExprValue) -> bool {
     cell.items().iter().any(|item| *item.spelled() == Static::Bool(true))
 }
 
@@ -192,8 +192,8 @@ fn map(value: &Static, f: impl Fn(&Static) -> Static) -> Static {
     }
 }
 
-/// Compares two cells element by element; see [`Cell::each`].
-fn compare(op: CompareOp, lhs: &Cell, rhs: &Cell) -> bool {
+/// Compares two cells element by element; see [`ExprValue::each`].
+fn compare(op: CompareOp, lhs: &ExprValue, rhs: &ExprValue) -> bool {
     let (left, right) = (lhs.items(), rhs.items());
     if left.is_empty() || right.is_empty() {
         return false;

@@ -17,7 +17,7 @@ use crate::field::Field;
 use crate::interrupt::interruptible;
 use crate::plan::SearchPlan;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Expected, TimeRange};
+use crate::source::{Chunk, ColumnRef, ExpectedReads, TimeRange};
 use crate::value::{Static, Status, named_values_bytes};
 
 /// The search results of one chunk.
@@ -27,7 +27,7 @@ pub struct ChunkFinds {
     pub traces: Vec<TraceMatch>,
     /// Split traces that may match. The caller has to join them and search them again.
     pub split: Vec<SplitCandidate>,
-    pub inspected: Inspected,
+    pub inspected: InspectedCounts,
     /// Memory of the results, charged to the budget until the caller releases it.
     pub held_bytes: usize,
 }
@@ -46,13 +46,13 @@ pub struct SplitCandidate {
 
 /// Counts of the spans and traces that a query scanned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Inspected {
+pub struct InspectedCounts {
     pub spans: u64,
     pub traces: u64,
 }
 
-impl Inspected {
-    pub fn add(&mut self, other: Inspected) {
+impl InspectedCounts {
+    pub fn add(&mut self, other: InspectedCounts) {
         self.spans += other.spans;
         self.traces += other.traces;
     }
@@ -116,7 +116,7 @@ pub struct Finds {
     pub whole: Vec<Find>,
     /// See [`ChunkFinds::split`].
     pub split: Vec<SplitCandidate>,
-    pub inspected: Inspected,
+    pub inspected: InspectedCounts,
 }
 
 /// Searches one chunk. See the crate's documentation for how the executor uses it.
@@ -168,9 +168,9 @@ pub(crate) fn find(
     // longer.
     let start_floor = floor.filter(|_| search.order == Order::Newest);
     // Without such a floor, trace ids and starts are read only once a filter has matched.
-    let mut expected = Expected {
+    let mut expected = ExpectedReads {
         traces: start_floor.is_some() || among.is_some(),
-        ..Expected::default()
+        ..ExpectedReads::default()
     };
     search
         .plan
@@ -178,7 +178,7 @@ pub(crate) fn find(
         .iter()
         .for_each(|filter| expected.filter(filter));
     chunk.expect(&expected)?;
-    finds.inspected = Inspected {
+    finds.inspected = InspectedCounts {
         spans: ctx.rows as u64,
         traces: chunk.trace_count()? as u64,
     };
@@ -218,9 +218,9 @@ pub(crate) fn find(
     let times = match search.order {
         Order::Slowest if !whole.is_empty() => {
             let columns = vec![ColumnRef::Start, ColumnRef::Duration];
-            chunk.expect(&Expected {
+            chunk.expect(&ExpectedReads {
                 columns,
-                ..Expected::default()
+                ..ExpectedReads::default()
             })?;
             Some((ctx.starts()?, ctx.durations()?))
         }
@@ -309,10 +309,10 @@ fn overlaps_window(ctx: &Context<'_>, ordinal: u32, window: TimeRange) -> Result
 }
 
 /// The columns that [`show_finds`] reads besides those that the query mentions.
-pub(crate) fn expected_of_finds(in_preorder: bool) -> Expected {
-    let mut expected = Expected {
+pub(crate) fn expected_of_finds(in_preorder: bool) -> ExpectedReads {
+    let mut expected = ExpectedReads {
         columns: RESULT_COLUMNS.to_vec(),
-        ..Expected::default()
+        ..ExpectedReads::default()
     };
     expected.column(service_column());
     if in_preorder {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use classifier::origins::Outcome;
-use classifier::{Call, Classifier, Entry, Extent, Failure, Peer, Role, Rules, Verdict, Witness, peer_label};
+use classifier::{
+    Call, Classifier, Entry, Extent, Failure, Peer, Role, Rules, SpanClassification, Witness, peer_label,
+};
 use hashbrown::HashMap;
 use model::Value;
 use model::column::{Column, ColumnCow, Dict, OwnedValues};
@@ -17,7 +19,7 @@ use crate::field::source::VerdictValue;
 use crate::field::{Field, Intrinsic};
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
-use crate::source::Expected;
+use crate::source::ExpectedReads;
 use crate::trace_reader::TraceReader;
 
 /// The `span:peerType` of a span that stands for the call to its service.
@@ -62,9 +64,9 @@ pub(super) struct VerdictTable {
     ranks: Vec<u32>,
     /// For each row of `classified`: an index into `distinct`.
     ids: Vec<u32>,
-    /// [`Verdict::outer_layer`] of failed rows.
+    /// [`SpanClassification::outer_layer`] of failed rows.
     outer_layers: Relation,
-    /// [`Verdict::statement_at`].
+    /// [`SpanClassification::statement_at`].
     statement_rows: Relation,
 }
 
@@ -104,7 +106,7 @@ impl VerdictTable {
         of_rows + of_relations + self.distinct.iter().map(Labels::bytes).sum::<usize>()
     }
 
-    /// The outcome of a row that [may tell an error](Verdict::may_tell_error), with its outer layer as a row. Its trace must have a
+    /// The outcome of a row that [may tell an error](SpanClassification::may_tell_error), with its outer layer as a row. Its trace must have a
     /// classified row.
     pub(super) fn outcome(&self, row: u32) -> Option<Outcome> {
         let labels = self
@@ -127,7 +129,7 @@ impl VerdictTable {
 }
 
 impl Shown {
-    fn of(verdict: &Verdict) -> Self {
+    fn of(verdict: &SpanClassification) -> Self {
         Self {
             role: verdict.role,
             failure: verdict.failure,
@@ -209,7 +211,7 @@ fn cache_name(rules: &Rules) -> String {
 
 impl<'c> Context<'c> {
     /// The classifier's reads, if the filter will probably need them. Announced with the filter's own, they coalesce into few requests.
-    pub(crate) fn expected_for_verdicts(&self, filter: &Predicate) -> Result<Expected> {
+    pub(crate) fn expected_for_verdicts(&self, filter: &Predicate) -> Result<ExpectedReads> {
         // No statistic tells whether the rows of a view have a failure, and most have none.
         let may_lack_signs = filter.needs_failure() && self.chunk.is_subset();
         let is_likely = self.chunk.lists_resources()
@@ -218,9 +220,9 @@ impl<'c> Context<'c> {
             && !may_lack_signs;
         let rules = self.budget.rules();
         if !is_likely || !self.cached_verdicts(&rules)?.is_empty() {
-            return Ok(Expected::default());
+            return Ok(ExpectedReads::default());
         }
-        Ok(Expected {
+        Ok(ExpectedReads {
             // The buckets of durations lie between the other columns, so a concurrent filter on them needs no request.
             filters_durations: true,
             ..expected_for(&possible_attributes(self.chunk, &rules, Extent::All)?)

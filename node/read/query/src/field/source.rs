@@ -15,7 +15,7 @@ pub(crate) enum Source {
     Cost,
     /// The [attributes](super::Intrinsic::attribute_keys) of the span, or else of its nearest ancestor that has one.
     Inherited,
-    /// The span's [`classifier::Verdict`].
+    /// The span's [`classifier::SpanClassification`].
     Verdict(VerdictValue),
     /// The verdicts of the span and of its relatives.
     ErrorOrigin,

@@ -43,7 +43,7 @@ pub(crate) struct Entry {
 
 /// The result of a [`Collection`].
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Collected {
+pub struct CollectedLinks {
     /// At most twice `limit`, in any order.
     entries: Vec<Entry>,
     /// The number of entries, with those that were dropped.
@@ -54,15 +54,15 @@ pub struct Collected {
 crate::impl_codec! {
     Collection { lists_links, among, looked_up, is_sample, limit }
     Entry { rank, span, target, unix_nanos }
-    Collected { entries, found, limit }
+    CollectedLinks { entries, found, limit }
 }
 
-impl Collected {
+impl CollectedLinks {
     pub fn is_empty(&self) -> bool {
         self.found == 0
     }
 
-    pub(crate) fn merge(&mut self, other: Collected) {
+    pub(crate) fn merge(&mut self, other: CollectedLinks) {
         self.limit = self.limit.max(other.limit);
         self.found = self.found.saturating_add(other.found);
         self.entries.extend(other.entries);
@@ -80,7 +80,7 @@ impl Collected {
         size_of_val(self.entries.as_slice())
     }
 
-    pub(crate) fn is_cut(&self) -> bool {
+    pub(crate) fn is_truncated(&self) -> bool {
         self.found > self.limit as u64
     }
 
@@ -97,10 +97,10 @@ impl Collection {
     }
 
     /// Lists `rows`, or their links.
-    pub(crate) fn collect(&self, ctx: &Context<'_>, rows: &RowSet) -> Result<Collected> {
-        let mut collected = Collected {
+    pub(crate) fn collect(&self, ctx: &Context<'_>, rows: &RowSet) -> Result<CollectedLinks> {
+        let mut collected = CollectedLinks {
             limit: self.limit,
-            ..Collected::default()
+            ..CollectedLinks::default()
         };
         let links = match self.lists_links {
             true => ctx.columns(&ColumnRef::Links)?,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use model::TraceId;
 use model::times::JOINED_WITHIN_NANOS;
 
-use super::collect::{Collected, Collection, Entry};
+use super::collect::{CollectedLinks, Collection, Entry};
 use super::{Links, SpanRef, SpanSet, is_wait};
 use crate::ast::{
     ArithOp, Body, Expr, FirstStage, Function, LinkDirection, LogicOp, MetricsExpr, Pipeline, Query, SpansetExpr,
@@ -43,7 +43,7 @@ impl Default for Bounds {
 
 /// The result of [`resolve`].
 #[derive(Clone, Debug, Default)]
-pub struct Resolved {
+pub struct ResolvedLinks {
     pub links: Links,
     /// For a search: the traces outside the window to which a link leads from inside, ascending. They have to be looked up.
     pub outside: Vec<TraceId>,
@@ -67,13 +67,13 @@ struct Resolver<F> {
     bounds: Bounds,
     near: TimeRange,
     is_sample: bool,
-    resolved: Resolved,
+    resolved: ResolvedLinks,
 }
 
 /// Follows the links that `query` needs over `window`. `scan` runs a plan on the spans of one tenant.
 ///
 /// Errors: those of `scan`.
-pub async fn resolve<E, F, S>(query: &Query, window: TimeRange, bounds: Bounds, scan: F) -> Result<Resolved, E>
+pub async fn resolve<E, F, S>(query: &Query, window: TimeRange, bounds: Bounds, scan: F) -> Result<ResolvedLinks, E>
 where
     E: From<Error>,
     F: FnMut(Arc<MetricsPlan>) -> S,
@@ -92,7 +92,7 @@ where
         bounds,
         near,
         is_sample: is_metrics,
-        resolved: Resolved::default(),
+        resolved: ResolvedLinks::default(),
     };
     if query.fields().iter().any(is_wait) {
         resolver.waits(&waiting_spans(query), linking).await?;
@@ -152,7 +152,7 @@ where
         bounds: Bounds::default(),
         near: window,
         is_sample: true,
-        resolved: Resolved::default(),
+        resolved: ResolvedLinks::default(),
     };
     let collection = Collection {
         among: Some(Arc::new(spans.into_iter().collect())),
@@ -163,7 +163,7 @@ where
         .await?;
     let finished = found
         .into_iter()
-        .flat_map(Collected::into_entries)
+        .flat_map(CollectedLinks::into_entries)
         .filter(|entry| entry.unix_nanos > 0);
     Ok(finished.map(|entry| (entry.span, entry.unix_nanos)).collect())
 }
@@ -238,7 +238,7 @@ where
         sides: &[&SpansetExpr],
         window: TimeRange,
         collection: Collection,
-    ) -> Result<Vec<Collected>, E> {
+    ) -> Result<Vec<CollectedLinks>, E> {
         let counted = sides.iter().map(|side| MetricsExpr::Pipeline {
             spans: Pipeline {
                 stages: vec![Stage::Spanset((*side).clone())],
@@ -277,7 +277,7 @@ where
         Ok(legs.into_iter().map(|leg| leg.collected).collect())
     }
 
-    async fn links(&mut self, of: &SpansetExpr, window: TimeRange, to: Option<SpanSet>) -> Result<Collected, E> {
+    async fn links(&mut self, of: &SpansetExpr, window: TimeRange, to: Option<SpanSet>) -> Result<CollectedLinks, E> {
         let collection = Collection {
             lists_links: true,
             among: to.map(Arc::new),
@@ -287,8 +287,8 @@ where
     }
 
     /// The entries, with a note if some were dropped.
-    fn kept(&mut self, links: Collected) -> Vec<Entry> {
-        if links.is_cut() {
+    fn kept(&mut self, links: CollectedLinks) -> Vec<Entry> {
+        if links.is_truncated() {
             let which = if self.is_sample {
                 "an even sample of"
             } else {
@@ -383,9 +383,9 @@ where
         if one_trace(targets).is_none() {
             links = Some(self.links(sources, window, None).await?);
         }
-        if links.as_ref().is_none_or(Collected::is_cut) {
+        if links.as_ref().is_none_or(CollectedLinks::is_truncated) {
             let spans = self.collect(&[targets], self.near, Collection::default()).await?.pop();
-            if let Some(spans) = spans.filter(|spans| !spans.is_cut()) {
+            if let Some(spans) = spans.filter(|spans| !spans.is_truncated()) {
                 let ends = spans.into_entries().into_iter();
                 let ends = BTreeMap::from_iter(ends.map(|entry| (entry.span, entry.unix_nanos)));
                 if ends.is_empty() {

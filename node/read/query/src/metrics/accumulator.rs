@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use model::BlockId;
 
-use super::tally::Tally;
+use super::tally::SeriesTally;
 use super::{MetricsPartial, MetricsPlan};
 use crate::budget::Budget;
 use crate::error::Result;
@@ -33,7 +33,7 @@ struct Charged<T> {
 struct Tallies {
     /// The block of their chunks, if it is kept apart.
     block: Option<BlockId>,
-    by_pipeline: Vec<Charged<Option<Tally>>>,
+    by_pipeline: Vec<Charged<Option<SeriesTally>>>,
 }
 
 /// Sees, and may change, the aggregates of a block that is kept apart. They pass in pieces, on their way to the sum.
@@ -119,7 +119,7 @@ impl Accumulator {
         &self,
         block: Option<BlockId>,
         leg: usize,
-        add: impl FnOnce(&mut Option<Tally>) -> Option<Tally>,
+        add: impl FnOnce(&mut Option<SeriesTally>) -> Option<SeriesTally>,
     ) -> Result<()> {
         let free = || self.tallies.iter().filter_map(|tallies| tallies.try_lock().ok());
         let chosen = free().find(|tallies| tallies.block == block).or_else(|| free().next());
@@ -135,7 +135,7 @@ impl Accumulator {
         if let Some(tally) = tally {
             self.exemplar_hashes_max[leg].fetch_min(tally.exemplar_hash_max(), Ordering::Relaxed);
         }
-        let bytes = tally.as_ref().map_or(0, Tally::held_bytes);
+        let bytes = tally.as_ref().map_or(0, SeriesTally::held_bytes);
         let fits = bytes as u64 <= TALLY_BYTES_MAX.min(self.budget.memory_free() / MEMORY_SHARE / count);
         if fits && self.budget.hold(bytes).is_ok() {
             *held = bytes;
@@ -144,7 +144,7 @@ impl Accumulator {
         self.flush(block, leg, tally.take())
     }
 
-    fn flush(&self, block: Option<BlockId>, leg: usize, tally: Option<Tally>) -> Result<()> {
+    fn flush(&self, block: Option<BlockId>, leg: usize, tally: Option<SeriesTally>) -> Result<()> {
         let Some(tally) = tally else { return Ok(()) };
         let mut legs = vec![Default::default(); leg];
         legs.push(tally.finish(&self.budget)?);

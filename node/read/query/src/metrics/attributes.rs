@@ -27,7 +27,7 @@ use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic};
 use crate::rowset::RowSet;
-use crate::source::{ColumnRead, ColumnRef, Expected, Resources, Reuse};
+use crate::source::{ColumnRead, ColumnRef, ExpectedReads, Resources, Reuse};
 use crate::value::Static;
 
 /// Whether a span matches the selecting filter of `compare()`.
@@ -179,7 +179,7 @@ const KEY_SPANS_MIN: u64 = 10;
 const TABLE_ENTRIES_PER_ROW: usize = 4;
 
 /// Where the rows of a chunk are counted.
-struct Cells {
+struct RowPlacement {
     /// For each row: its interval, its side, and its weight, which is 0 if it is not counted.
     by_row: Vec<(u32, Side, u64)>,
     /// The intervals of the counted rows.
@@ -202,11 +202,11 @@ pub(crate) fn compare_rows(
     intervals: &Intervals,
     weights: &RowWeights,
 ) -> Result<Comparison> {
-    let mut expected = Expected {
+    let mut expected = ExpectedReads {
         traces: true,
         structure: true,
         columns: vec![ColumnRef::Start],
-        ..Expected::default()
+        ..ExpectedReads::default()
     };
     expected.fields(&COMPARED.map(Field::intrinsic));
     ctx.chunk.expect(&expected)?;
@@ -226,7 +226,7 @@ pub(crate) fn compare_rows(
             (first, end) = (first.min(index), end.max(index + 1));
         }
     }
-    let cells = Cells {
+    let cells = RowPlacement {
         by_row,
         intervals: first..end,
     };
@@ -255,12 +255,12 @@ pub(crate) fn compare_rows(
                 }
                 continue;
             }
-            let expected = Expected {
+            let expected = ExpectedReads {
                 columns: keys
                     .iter()
                     .map(|key| ColumnRef::Attribute(scope, key.clone()))
                     .collect(),
-                ..Expected::default()
+                ..ExpectedReads::default()
             };
             ctx.chunk.expect(&expected)?;
             for (key, column) in keys.iter().zip(&expected.columns) {
@@ -304,7 +304,7 @@ fn drop_rare_keys(ctx: &Context<'_>, scope: Scope, keys: &mut Vec<std::sync::Arc
     Ok(())
 }
 
-impl Cells {
+impl RowPlacement {
     /// The row and the code of each counted value of a column, if its code is below `end`.
     fn counted(&self, rows: Rows<'_>, codes: &[u32], end: usize) -> Vec<(u32, u32)> {
         let mut counted: Vec<(u32, u32)> = match rows {
@@ -435,7 +435,7 @@ impl Cells {
     }
 
     /// These cells with one row for each resource, interval and side, and the resources of those rows.
-    fn by_resource(&self, resources: &Resources) -> (Cells, Vec<u32>) {
+    fn by_resource(&self, resources: &Resources) -> (RowPlacement, Vec<u32>) {
         let known = resources
             .values
             .iter()
@@ -452,7 +452,7 @@ impl Cells {
             }
             ids.resize(by_row.len(), id);
         }
-        (Cells { by_row, intervals }, ids)
+        (RowPlacement { by_row, intervals }, ids)
     }
 
     /// The counts of each code below `codes`.

@@ -2,7 +2,7 @@
 
 use crate::engine::context::{Context, Ints, Summary};
 use crate::error::Result;
-use crate::source::{ColumnRef, Expected};
+use crate::source::{ColumnRef, ExpectedReads};
 
 pub(super) enum Durations<'c> {
     OfSpans(Ints<'c>),
@@ -12,10 +12,10 @@ pub(super) enum Durations<'c> {
 
 impl<'c> Durations<'c> {
     pub(super) fn of_traces(ctx: &Context<'c>) -> Result<Self> {
-        ctx.chunk.expect(&Expected {
+        ctx.chunk.expect(&ExpectedReads {
             columns: vec![ColumnRef::Start, ColumnRef::Duration],
             traces: true,
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         let (traces, starts, durations) = (ctx.traces()?, ctx.starts()?, ctx.durations()?);
         let mut summaries = vec![Summary::EMPTY; traces.ids.len()];

@@ -25,7 +25,7 @@ use crate::engine::context::Context;
 use crate::engine::physical::Physical;
 use crate::error::{Error, Result};
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Expected};
+use crate::source::{Chunk, ColumnRef, ExpectedReads};
 
 /// Extra candidate traces, beyond a quarter more than are shown: some candidates are not the best in any interval.
 const EXTRA_TRACES: usize = 4;
@@ -153,14 +153,14 @@ pub(crate) fn hash(id: &TraceId) -> u64 {
 }
 
 /// The parts of a chunk that exemplars are made of.
-pub(super) fn expected(chunk: &dyn Chunk) -> Expected {
-    Expected {
+pub(super) fn expected(chunk: &dyn Chunk) -> ExpectedReads {
+    ExpectedReads {
         traces: true,
         columns: match chunk.has_large_columns() {
             true => vec![ColumnRef::Start],
             false => vec![ColumnRef::SpanId, ColumnRef::Start],
         },
-        ..Expected::default()
+        ..ExpectedReads::default()
     }
 }
 

@@ -8,7 +8,8 @@ use model::weight::ONE;
 use super::attributes::{Counts, Side};
 use super::distinct::DistinctPrecision;
 use super::partial::{
-    Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, MetricsPartial, Timeline, merge_spellings, seconds,
+    Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, MeasuredValues, MetricsPartial, Timeline, merge_spellings,
+    seconds,
 };
 use super::present::Present;
 use super::{Intervals, Leg, MetricsPlan};
@@ -23,7 +24,7 @@ pub struct SeriesSet {
     /// Sorted by labels.
     pub series: Vec<Series>,
     /// Whether the series limit was exceeded; the series with the smallest labels are returned.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// The result of a metrics query, and what its reader should know about it.
@@ -90,7 +91,7 @@ const TOO_MANY: &str = "__too_many_values__";
 impl SeriesSet {
     /// Keeps at most `series_max` series, those with the smallest labels.
     pub fn keep_first(&mut self, series_max: usize) {
-        self.is_cut |= self.series.len() > series_max;
+        self.is_truncated |= self.series.len() > series_max;
         self.series.truncate(series_max);
     }
 }
@@ -108,7 +109,7 @@ impl MetricsPartial {
 
     /// As [`MetricsPartial::finish`], and says whether arithmetic has left series out.
     pub fn finish_with_advice(&self, plan: &MetricsPlan, budget: &Budget) -> Result<AdvisedSeries> {
-        if self.is_cut() && plan.chooses_series() {
+        if self.is_truncated() && plan.chooses_series() {
             return Err(Error::Exhausted {
                 what: "series to choose from",
                 limit: budget.limits().series_max as u64,
@@ -126,11 +127,11 @@ impl MetricsPartial {
             .map(|line| line.finish(&plan.intervals, &present, &shown))
             .filter(|series| !series.samples.is_empty() || series.labels.iter().any(|(name, _)| name == META_ERROR))
             .collect();
-        let is_cut = self.is_cut();
+        let is_truncated = self.is_truncated();
         Ok(AdvisedSeries {
-            set: SeriesSet { series, is_cut },
+            set: SeriesSet { series, is_truncated },
             // A cut drops different series on each side.
-            advice: crate::advice::for_unmatched_series(remarks.unmatched).filter(|_| !is_cut),
+            advice: crate::advice::for_unmatched_series(remarks.unmatched).filter(|_| !is_truncated),
             distinct: remarks.distinct,
         })
     }
@@ -496,7 +497,7 @@ fn leg_lines(
                 lines.push(labels, fill(points, 0.0, samples), exemplars)?;
             }
             function => {
-                let of = |bucket: &Bucket, value: fn(&Measured) -> f64| {
+                let of = |bucket: &Bucket, value: fn(&MeasuredValues) -> f64| {
                     bucket.measured.as_ref().map_or(f64::NAN, |measured| value(measured))
                 };
                 let step_seconds = plan.intervals.step_nanos() as f64 / 1e9;
@@ -513,10 +514,10 @@ fn leg_lines(
                     Function::MaxOverTime(_) => line(&|bucket| of(bucket, |m| m.max), f64::NAN),
                     Function::SumOverTime(_) => {
                         let scale = scale * ONE as f64;
-                        line(&|bucket| of(bucket, Measured::sum) * scale, f64::NAN)
+                        line(&|bucket| of(bucket, MeasuredValues::sum) * scale, f64::NAN)
                     }
                     _ => line(
-                        &|bucket| of(bucket, Measured::sum) / (bucket.count as f64 / ONE as f64),
+                        &|bucket| of(bucket, MeasuredValues::sum) / (bucket.count as f64 / ONE as f64),
                         f64::NAN,
                     ),
                 };

@@ -14,9 +14,9 @@ impl MetricsPartial {
     /// Drops the least important groups and attributes until the rest gives about `series_max` series. Returns whether it has
     /// dropped any. A query that chooses among its series keeps them all.
     pub fn keep_largest(&mut self, plan: &MetricsPlan, series_max: usize) -> bool {
-        let mut is_cut = false;
+        let mut is_truncated = false;
         for (leg, partial) in plan.legs.iter().zip(&mut self.legs).filter(|_| !plan.chooses_series()) {
-            is_cut |= match &leg.first.function {
+            is_truncated |= match &leg.first.function {
                 Function::Compare { top, .. } => {
                     let series = |counts: &AttributeCounts| compared_series(counts, *top as usize);
                     keep_best(&mut partial.comparison.attributes, series_max, series, difference)
@@ -32,7 +32,7 @@ impl MetricsPartial {
                 }
             };
         }
-        is_cut
+        is_truncated
     }
 }
 

@@ -16,7 +16,7 @@ use super::exemplars::ExemplarTraces;
 use super::sketch::Sketch;
 use crate::budget::Budget;
 use crate::error::Result;
-use crate::links::Collected;
+use crate::links::CollectedLinks;
 use crate::value::Static;
 
 /// The values of a series' `by(...)` fields, in order. Keys are ordered, so that truncation is deterministic.
@@ -131,14 +131,14 @@ pub struct Bucket {
     /// The number of spans, or of values if a field is measured, in fixed point (see [`ONE`]).
     pub count: u64,
     /// Set if the query measures a field.
-    pub measured: Option<Box<Measured>>,
+    pub measured: Option<Box<MeasuredValues>>,
     /// The interval's example span.
     pub exemplar: Option<Box<Exemplar>>,
 }
 
 /// Aggregates of one interval's measured values, of which there is at least one.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Measured {
+pub struct MeasuredValues {
     pub min: f64,
     pub max: f64,
     /// Sum of integers, times [`ONE`].
@@ -177,10 +177,10 @@ impl Exemplar {
     }
 }
 
-impl Measured {
+impl MeasuredValues {
     /// The state before the first value is added.
-    pub(crate) fn new() -> Measured {
-        Measured {
+    pub(crate) fn new() -> MeasuredValues {
+        MeasuredValues {
             min: f64::INFINITY,
             max: f64::NEG_INFINITY,
             sum_ints: 0,
@@ -215,7 +215,7 @@ impl Measured {
         self.sum_ints as f64 / one + self.sum_nanos as f64 / one / 1e9 + self.sum_floats
     }
 
-    fn merge(&mut self, other: Measured) {
+    fn merge(&mut self, other: MeasuredValues) {
         self.min = self.min.min(other.min);
         self.max = self.max.max(other.max);
         self.sum_ints += other.sum_ints;
@@ -259,7 +259,7 @@ impl Bucket {
     }
 
     fn held_bytes(&self) -> usize {
-        40 + self.measured.as_deref().map_or(0, Measured::held_bytes) + self.exemplar.as_ref().map_or(0, |_| 64)
+        40 + self.measured.as_deref().map_or(0, MeasuredValues::held_bytes) + self.exemplar.as_ref().map_or(0, |_| 64)
     }
 }
 
@@ -383,7 +383,7 @@ pub struct LegPartial {
     /// For `compare()`.
     pub comparison: Comparison,
     /// For a scan that follows links.
-    pub collected: Collected,
+    pub collected: CollectedLinks,
 }
 
 impl LegPartial {
@@ -525,7 +525,7 @@ impl MetricsPartial {
     }
 
     /// Whether series had to be left out.
-    pub fn is_cut(&self) -> bool {
+    pub fn is_truncated(&self) -> bool {
         self.legs.iter().any(|leg| leg.cut.is_some())
     }
 

@@ -51,8 +51,8 @@ impl Present {
             )
         };
         let has_totals = plan.legs.iter().any(|leg| is_total(&leg.first.function));
-        let is_cut = plan.reaches_present() && (plan.is_drawn || !has_totals);
-        let Some(current) = plan.intervals.index(now).filter(|_| is_cut) else {
+        let is_truncated = plan.reaches_present() && (plan.is_drawn || !has_totals);
+        let Some(current) = plan.intervals.index(now).filter(|_| is_truncated) else {
             return Self {
                 samples: usize::MAX,
                 unfinished: None,

@@ -18,7 +18,7 @@ use super::exemplars::{self, ExemplarCandidates, Origin};
 use super::groups::{FEW_ROWS, group_rows};
 use super::partial::{LegPartial, MetricsPartial, seconds};
 use super::series_cells::{SeriesCells, only_interval, start_seconds};
-use super::tally::{Batch, Shape, Tally};
+use super::tally::{Batch, SeriesTally, Shape};
 use super::{Leg, MetricsPlan, Target};
 use crate::ast::Function;
 use crate::budget::{BATCH, Budget};
@@ -27,12 +27,12 @@ use crate::engine::filter::filter;
 use crate::engine::physical::{LogicalType, dict_value, row_values};
 use crate::engine::pipeline::{Marks, Run};
 use crate::engine::read::Runner;
-use crate::engine::search::{Inspected, SplitCandidate};
+use crate::engine::search::{InspectedCounts, SplitCandidate};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Expected, Reuse, TimeRange};
+use crate::source::{Chunk, ColumnRef, ExpectedReads, Reuse, TimeRange};
 use crate::value::Static;
 
 /// One chunk's contribution to a metrics query.
@@ -42,7 +42,7 @@ pub struct ChunkMetrics {
     pub partial: MetricsPartial,
     /// Split traces to be joined and evaluated again, as in a search. Empty unless the plan needs whole traces.
     pub split: Vec<SplitCandidate>,
-    pub inspected: Inspected,
+    pub inspected: InspectedCounts,
     /// Memory of the partial result, charged to the budget until the caller releases it.
     pub held_bytes: usize,
 }
@@ -51,7 +51,7 @@ pub struct ChunkMetrics {
 pub type SpanKey = (TraceId, SpanId, i64);
 
 /// Identifies the traces of a chunk that may have spans in other chunks too.
-pub struct Elsewhere<'a> {
+pub struct SplitTraceTest<'a> {
     /// Whether the trace may have spans in another chunk.
     pub is_split: &'a dyn Fn(&TraceId) -> bool,
     /// Which of these spans of split traces have not been seen in any chunk yet. Called in batches, once per span and
@@ -59,7 +59,7 @@ pub struct Elsewhere<'a> {
     pub are_first: &'a dyn Fn(&[SpanKey]) -> Vec<bool>,
 }
 
-impl fmt::Debug for Elsewhere<'_> {
+impl fmt::Debug for SplitTraceTest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Elsewhere")
     }
@@ -75,7 +75,7 @@ impl fmt::Debug for Elsewhere<'_> {
 pub fn metrics_chunk(
     plan: &MetricsPlan,
     chunk: &dyn Chunk,
-    elsewhere: Option<&Elsewhere<'_>>,
+    elsewhere: Option<&SplitTraceTest<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), None, None, budget).map(unpacked)
@@ -85,7 +85,7 @@ pub fn metrics_chunk(
 pub fn metrics_chunk_joining(
     plan: &MetricsPlan,
     chunk: &dyn Chunk,
-    elsewhere: Option<&Elsewhere<'_>>,
+    elsewhere: Option<&SplitTraceTest<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     metrics_chunk_at(plan, chunk, elsewhere, None, None, budget).map(unpacked)
@@ -101,7 +101,7 @@ fn unpacked(mut found: ChunkMetrics) -> ChunkMetrics {
 pub fn metrics_chunk_at(
     plan: &MetricsPlan,
     chunk: &dyn Chunk,
-    elsewhere: Option<&Elsewhere<'_>>,
+    elsewhere: Option<&SplitTraceTest<'_>>,
     origin: Option<&Origin>,
     accumulator: Option<Target<'_>>,
     budget: &Budget,
@@ -114,7 +114,7 @@ pub fn metrics_chunk_at(
 fn measure_chunk(
     plan: &MetricsPlan,
     chunk: &dyn Chunk,
-    elsewhere: Option<&Elsewhere<'_>>,
+    elsewhere: Option<&SplitTraceTest<'_>>,
     needs_whole: bool,
     origin: Option<&Origin>,
     accumulator: Option<Target<'_>>,
@@ -234,10 +234,10 @@ fn split_traces(ctx: &Context<'_>, is_split: &dyn Fn(&TraceId) -> bool) -> Resul
 }
 
 /// The columns needed to select rows, plus those for measuring if every span is selected.
-fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, origin: Option<&Origin>) -> Expected {
-    let mut expected = Expected {
+fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, origin: Option<&Origin>) -> ExpectedReads {
+    let mut expected = ExpectedReads {
         traces,
-        ..Expected::default()
+        ..ExpectedReads::default()
     };
     if !plan.intervals.window().covers(&ctx.chunk.time_range()) {
         expect_starts(plan, &mut expected);
@@ -264,8 +264,8 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, origin: O
 }
 
 /// The columns needed for measuring.
-fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, origin: Option<&Origin>) -> Expected {
-    let mut expected = Expected::default();
+fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, origin: Option<&Origin>) -> ExpectedReads {
+    let mut expected = ExpectedReads::default();
     if let Some(selection) = &leg.selection {
         expected.filter(selection);
         return expected;
@@ -281,7 +281,7 @@ fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, origin: Option<
     expected
 }
 
-fn expect_starts(plan: &MetricsPlan, expected: &mut Expected) {
+fn expect_starts(plan: &MetricsPlan, expected: &mut ExpectedReads) {
     match plan.intervals.are_of_whole_seconds() {
         true => expected.seconds = true,
         false => expected.column(ColumnRef::Start),
@@ -289,7 +289,7 @@ fn expect_starts(plan: &MetricsPlan, expected: &mut Expected) {
 }
 
 /// Rows of `within` whose span was seen in another chunk before.
-fn seen_before(ctx: &Context<'_>, elsewhere: &Elsewhere<'_>, within: &RowSet) -> Result<RowSet> {
+fn seen_before(ctx: &Context<'_>, elsewhere: &SplitTraceTest<'_>, within: &RowSet) -> Result<RowSet> {
     let traces = ctx.traces()?;
     let split: Vec<bool> = traces.ids.iter().map(elsewhere.is_split).collect();
     let mut seen = RowSet::empty(ctx.rows);
@@ -487,11 +487,11 @@ fn measure(
         keys: &keys,
         range: series_cells.range(),
     };
-    let add = |place: &mut Option<Tally>| {
+    let add = |place: &mut Option<SeriesTally>| {
         let (tally, groups, full) = match place.take().map(|mut tally| (tally.admit(shape), tally)) {
             Some((Some(groups), tally)) => (tally, groups, None),
             former => {
-                let (tally, groups) = Tally::new(shape, &leg.first.function);
+                let (tally, groups) = SeriesTally::new(shape, &leg.first.function);
                 (tally, groups, former.map(|(_, full)| full))
             }
         };
@@ -525,7 +525,7 @@ fn measure(
 fn tally_spans(
     rows: &RowSet,
     series_cells: &SeriesCells<'_, '_>,
-    (tally, groups): (&mut Tally, &[u32]),
+    (tally, groups): (&mut SeriesTally, &[u32]),
     durations: Option<&Durations<'_>>,
     weights: &RowWeights,
 ) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use model::column::Seconds;
 
 use super::Intervals;
-use super::tally::{Batch, Tally};
+use super::tally::{Batch, SeriesTally};
 use crate::engine::context::{Context, Ints};
 use crate::error::{Error, Result};
 
@@ -106,7 +106,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
 
     /// The first slot of the interval of each start second, or a single entry if all rows share an interval. `None` if rows have
     /// to be assigned one by one.
-    pub(super) fn first_slots(&self, tally: &mut Tally) -> Option<Vec<u32>> {
+    pub(super) fn first_slots(&self, tally: &mut SeriesTally) -> Option<Vec<u32>> {
         match &self.row_intervals {
             _ if !tally.is_dense() => None,
             RowIntervals::Same(index) => Some(vec![tally.slot(0, *index)]),
@@ -160,7 +160,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
     }
 
     /// Keeps the rows of `batch` that are in an interval, and gives them their slots.
-    pub(super) fn slot(&self, tally: &mut Tally, numbers: &[u32], Batch { rows, slots }: &mut Batch) {
+    pub(super) fn slot(&self, tally: &mut SeriesTally, numbers: &[u32], Batch { rows, slots }: &mut Batch) {
         slots.clear();
         rows.retain(|row| {
             let slot = self

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use counts::definitions::DEPLOYMENT_KEYS;
 use model::Scope;
-use model::cells::{Cell, CellTable, Durations, INTERVAL_NANOS, interval_of};
+use model::cells::{CellTable, Durations, INTERVAL_NANOS, SummaryCell, interval_of};
 use model::weight::ONE;
 
 use super::groups::group_rows;
-use super::partial::{Bucket, GroupKey, LegPartial, Log2Bucket, Measured};
+use super::partial::{Bucket, GroupKey, LegPartial, Log2Bucket, MeasuredValues};
 use super::sketch::Sketch;
 use super::{Intervals, Leg, MetricsPlan};
 use crate::ast::Function;
@@ -379,10 +379,10 @@ fn reads_parent_ids(filter: &Predicate) -> bool {
 impl Bucket {
     /// The bucket of `count` values with these sums.
     pub fn with_sums(count: u64, sum_ints: u64, sum_floats: f64) -> Bucket {
-        let measured = Measured {
+        let measured = MeasuredValues {
             sum_ints: i128::from(sum_ints) * i128::from(ONE),
             sum_floats,
-            ..Measured::new()
+            ..MeasuredValues::new()
         };
         Bucket {
             count: count.saturating_mul(ONE),
@@ -400,10 +400,10 @@ impl Bucket {
                 count.min(spans).saturating_mul(ONE),
             )
         });
-        let measured = Measured {
+        let measured = MeasuredValues {
             sum_nanos: (sum_nanos.min(u128::from(spans) << 63) as i128).saturating_mul(ONE.into()),
             powers: powers.collect(),
-            ..Measured::new()
+            ..MeasuredValues::new()
         };
         Bucket {
             count: spans.saturating_mul(ONE),
@@ -416,17 +416,17 @@ impl Bucket {
 impl LegPartial {
     /// Adds up cells, each given with the buffer of its table: their groups index `series`, their intervals are the numbers of
     /// samples. The result shares the histogram of every cell that is alone in its sample.
-    pub fn of_cells(series: &[GroupKey], cells: Vec<(Cell<'_>, &Bytes)>, series_max: usize) -> LegPartial {
+    pub fn of_cells(series: &[GroupKey], cells: Vec<(SummaryCell<'_>, &Bytes)>, series_max: usize) -> LegPartial {
         Self::of_packed_cells(series, cells, series_max, CellTable::sum, bucket)
     }
 
     /// [`LegPartial::of_cells`] for cells whose durations are packed in another way.
     pub fn of_packed_cells(
         series: &[GroupKey],
-        mut cells: Vec<(Cell<'_>, &Bytes)>,
+        mut cells: Vec<(SummaryCell<'_>, &Bytes)>,
         series_max: usize,
-        sum: fn(Vec<Cell<'_>>) -> CellTable,
-        bucket: fn(Cell<'_>, &Bytes) -> Bucket,
+        sum: fn(Vec<SummaryCell<'_>>) -> CellTable,
+        bucket: fn(SummaryCell<'_>, &Bytes) -> Bucket,
     ) -> LegPartial {
         cells.sort_by_key(|(cell, _)| cell.key());
         let samples = || cells.chunk_by(|(a, _), (b, _)| a.key() == b.key());
@@ -447,12 +447,12 @@ impl LegPartial {
     }
 }
 
-fn bucket(cell: Cell<'_>, buffer: &Bytes) -> Bucket {
-    let measured = Durations::new(cell.durations).map(|durations| Measured {
+fn bucket(cell: SummaryCell<'_>, buffer: &Bytes) -> Bucket {
+    let measured = Durations::new(cell.durations).map(|durations| MeasuredValues {
         min: durations.min_nanos as f64 / 1e9,
         max: durations.max_nanos as f64 / 1e9,
         sketch: Some(Sketch::of_packed(cell.spans, buffer.slice_ref(cell.durations))),
-        ..Measured::new()
+        ..MeasuredValues::new()
     });
     Bucket {
         count: cell.spans.saturating_mul(ONE),

@@ -14,7 +14,7 @@ use model::weight::{ONE, RowWeights};
 
 use super::distinct::DistinctValues;
 use super::exemplars::{ExemplarCandidates, ExemplarTraces};
-use super::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline, seconds};
+use super::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, MeasuredValues, Timeline, seconds};
 use super::sketch::{NanosCodes, code};
 use super::tables::{Codes, DurationCodes, IntHasher, Log2Counts};
 use crate::ast::Function;
@@ -83,7 +83,7 @@ impl Shape<'_> {
 /// counter would stall on each other.
 const LANES: usize = 4;
 
-pub(super) struct Tally {
+pub(super) struct SeriesTally {
     /// The number of each group.
     groups: HashMap<GroupKey, u32>,
     key_bytes: usize,
@@ -97,7 +97,7 @@ pub(super) struct Tally {
     /// By slot, the weighted span count in fixed point (see [`ONE`]). `spans` is added at the end.
     counts: Vec<u64>,
     /// By slot, the aggregates of values other than span durations.
-    measured: Vec<Option<Box<Measured>>>,
+    measured: Vec<Option<Box<MeasuredValues>>>,
     /// The number of those aggregates.
     boxes: usize,
     /// By slot, the range of durations, if durations are measured.
@@ -126,9 +126,9 @@ enum Kind {
     Distinct,
 }
 
-impl Tally {
+impl SeriesTally {
     /// A tally for a first chunk, with the numbers of that chunk's groups.
-    pub(super) fn new(shape: Shape<'_>, function: &Function) -> (Tally, Vec<u32>) {
+    pub(super) fn new(shape: Shape<'_>, function: &Function) -> (SeriesTally, Vec<u32>) {
         let kind = match function {
             Function::Rate | Function::CountOverTime | Function::Compare { .. } => Kind::Count,
             Function::QuantileOverTime(..) => Kind::Quantile,
@@ -137,7 +137,7 @@ impl Tally {
             _ => Kind::Measure,
         };
         let width = shape.dense_width();
-        let mut tally = Tally {
+        let mut tally = SeriesTally {
             groups: HashMap::new(),
             key_bytes: 0,
             numbers: match width {
@@ -370,7 +370,7 @@ impl Tally {
             return;
         };
         self.boxes += usize::from(measured.is_none());
-        let measured = measured.get_or_insert_with(|| Box::new(Measured::new()));
+        let measured = measured.get_or_insert_with(|| Box::new(MeasuredValues::new()));
         match (self.kind, seconds(value)) {
             (Kind::Distinct, _) => {
                 self.distinct_bytes -= measured.distinct.as_deref().map_or(0, DistinctValues::held_bytes);
@@ -397,7 +397,7 @@ impl Tally {
     }
 
     /// Collects the aggregates of each slot.
-    fn measured(&mut self, used: &[((u32, u32), usize)], budget: &Budget) -> Result<Vec<Option<Box<Measured>>>> {
+    fn measured(&mut self, used: &[((u32, u32), usize)], budget: &Budget) -> Result<Vec<Option<Box<MeasuredValues>>>> {
         let mut all = std::mem::take(&mut self.measured);
         if all.is_empty() {
             all.resize(self.counts.len(), None);
@@ -408,7 +408,7 @@ impl Tally {
             if i % SLOTS_PER_CHECK == 0 {
                 budget.check()?;
             }
-            let measured = all[*slot].get_or_insert_with(|| Box::new(Measured::new()));
+            let measured = all[*slot].get_or_insert_with(|| Box::new(MeasuredValues::new()));
             let nanos = self.nanos[*slot];
             if nanos.max >= 0 {
                 measured.bound(nanos.min as f64 / 1e9);

@@ -16,13 +16,13 @@ use crate::value::Static;
 pub struct Sampling {
     /// Hashes below it are measured.
     pub threshold: u64,
-    pub of: Sampled,
+    pub of: SampledUnit,
     /// The multiplier for counts.
     pub scale: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sampled {
+pub enum SampledUnit {
     /// Each span by its start.
     Spans,
     /// Each trace by its id.
@@ -39,9 +39,9 @@ impl Sampling {
         };
         hints.iter().find_map(|hint| {
             let of = match hint.key.as_str() {
-                "trace_sample" => Sampled::Traces,
-                "sample" | "span_sample" if needs_whole_trace => Sampled::Traces,
-                "sample" | "span_sample" => Sampled::Spans,
+                "trace_sample" => SampledUnit::Traces,
+                "sample" | "span_sample" if needs_whole_trace => SampledUnit::Traces,
+                "sample" | "span_sample" => SampledUnit::Spans,
                 _ => return None,
             };
             let rate = rate(hint)?;
@@ -56,10 +56,10 @@ impl Sampling {
     /// The rows that are measured.
     pub(crate) fn rows(&self, ctx: &Context<'_>) -> Result<RowSet> {
         Ok(match self.of {
-            Sampled::Spans => RowSet::from_values(ctx.starts()?.values(), |start| {
+            SampledUnit::Spans => RowSet::from_values(ctx.starts()?.values(), |start| {
                 mix(start.cast_unsigned()) < self.threshold
             }),
-            Sampled::Traces => {
+            SampledUnit::Traces => {
                 let traces = ctx.traces()?;
                 let is_in = |id: &TraceId| mix(id.to_u128() as u64 ^ (id.to_u128() >> 64) as u64) < self.threshold;
                 let sampled: Vec<bool> = traces.ids.iter().map(is_in).collect();

@@ -5,7 +5,7 @@
 //!
 //! Out of scope: the queries in settings and stored policies, which the administrator has written.
 
-use model::limit::Grouped;
+use model::limit::GroupedDigits;
 use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, ClassUnicode, Flag, Flags, GroupKind};
 use regex_syntax::hir::{Class, HirKind};
 
@@ -95,7 +95,7 @@ impl Cost {
 
 fn within(count: usize, max: usize, what: &str) -> Result<()> {
     if count > max {
-        let max = Grouped(max as u64);
+        let max = GroupedDigits(max as u64);
         return Err(Error::invalid(format!(
             "regular expressions have more than {max} {what}"
         )));

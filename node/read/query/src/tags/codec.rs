@@ -10,12 +10,12 @@ use crate::codec::{Codec, Malformed, read_bytes, write_bytes};
 
 impl Codec for TagNames {
     fn write(&self, out: &mut Vec<u8>) {
-        self.is_cut.write(out);
+        self.is_truncated.write(out);
         self.scopes.write(out);
     }
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
         let mut names = Self::default();
-        names.is_cut = Codec::read(from)?;
+        names.is_truncated = Codec::read(from)?;
         for (scope, ascending) in BTreeMap::<_, BTreeSet<Arc<str>>>::read(from)? {
             names.add_ascending(scope, &Vec::from_iter(ascending));
         }
@@ -27,7 +27,7 @@ impl Codec for TagValues {
     fn write(&self, out: &mut Vec<u8>) {
         let mut values = self.clone();
         values.sort();
-        (values.is_cut, values.ceiling.is_some()).write(out);
+        (values.is_truncated, values.ceiling.is_some()).write(out);
         values.sorted.len().write(out);
         let entries = values.sorted.iter();
         let entries = entries.map(|entry| (entry.kind(), entry.text(&values.texts)));
@@ -42,9 +42,9 @@ impl Codec for TagValues {
         }
     }
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
-        let ((is_cut, has_ceiling), count) = <((bool, bool), usize)>::read(from)?;
+        let ((is_truncated, has_ceiling), count) = <((bool, bool), usize)>::read(from)?;
         let mut values = Self {
-            is_cut,
+            is_truncated,
             ..Self::default()
         };
         if has_ceiling {

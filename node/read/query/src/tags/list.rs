@@ -57,16 +57,16 @@ impl ValueList {
     }
 
     /// Keeps the first values whose texts total at most `bytes_max`. Returns whether any were removed.
-    pub fn cut_to(&mut self, bytes_max: usize) -> bool {
+    pub fn truncate_to(&mut self, bytes_max: usize) -> bool {
         let mut bytes = 0;
         let fits = |entry: &&Entry| {
             bytes += entry.len();
             bytes <= bytes_max
         };
         let fitting = self.entries.iter().take_while(fits).count();
-        let is_cut = fitting < self.entries.len();
+        let is_truncated = fitting < self.entries.len();
         self.entries.truncate(fitting);
-        is_cut
+        is_truncated
     }
 
     /// Keeps the values for whose type and text `keep` returns true.

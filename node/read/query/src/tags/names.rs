@@ -33,12 +33,12 @@ pub struct TagNames {
     last: BTreeMap<Scope, Arc<[Arc<str>]>>,
     /// Maximum number of names per scope; 0: only bounded by [`limits::TAG_NAMES_MAX`].
     limit: usize,
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
 }
 
 impl PartialEq for TagNames {
     fn eq(&self, other: &TagNames) -> bool {
-        (&self.scopes, self.limit, self.is_cut) == (&other.scopes, other.limit, other.is_cut)
+        (&self.scopes, self.limit, self.is_truncated) == (&other.scopes, other.limit, other.is_truncated)
     }
 }
 
@@ -59,8 +59,8 @@ impl TagNames {
     }
 
     /// Whether the limit truncated the names.
-    pub fn is_cut(&self) -> bool {
-        self.is_cut
+    pub fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
     fn limit(&self) -> usize {
@@ -76,7 +76,7 @@ impl TagNames {
         self.scopes.get(&scope).is_some_and(|names| {
             let place = names.binary_search_by(|known| (**known).cmp(name));
             place.map_or_else(
-                |place| self.is_cut && place >= self.limit() && conventions::name_pattern(name).is_some(),
+                |place| self.is_truncated && place >= self.limit() && conventions::name_pattern(name).is_some(),
                 |_| true,
             )
         })
@@ -103,7 +103,7 @@ impl TagNames {
         }
         if names.len() > limit {
             drop_rare(names, limit);
-            self.is_cut = true;
+            self.is_truncated = true;
         }
     }
 
@@ -118,7 +118,7 @@ impl TagNames {
 
     /// Merges another collection into this one.
     pub fn merge(&mut self, other: TagNames) {
-        self.is_cut |= other.is_cut;
+        self.is_truncated |= other.is_truncated;
         for (scope, names) in other.scopes {
             self.add_ascending(scope, &names);
         }

@@ -5,12 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::column::{Column, ColumnCow, Dict, NULL_ID, OwnedValues, Rows, Seconds, Sorted, Values, Verdict};
+use model::column::{
+    Column, ColumnCow, Dict, FilterBitmaps, FilterOutcome, NULL_ID, OwnedValues, Rows, Seconds, Values,
+};
 use model::otlp::span_field;
 use model::proto::{write_bytes, write_fixed64};
 use model::{Scope, TraceId, Value};
 use query::Result;
-use query::source::{Chunk, ColumnRead, ColumnRef, Distinct, Preorder, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, ColumnValues, Preorder, TimeRange, TraceRows};
 use query::value::Static;
 
 use crate::naive::{parents, plain, spelled};
@@ -494,8 +496,8 @@ impl Chunk for MemoryChunk {
         &self,
         column: &ColumnRef,
         wanted: &[u64],
-        judge: &dyn Fn(Distinct<'_>) -> Vec<Verdict>,
-    ) -> Result<Option<Sorted>> {
+        judge: &dyn Fn(ColumnValues<'_>) -> Vec<FilterOutcome>,
+    ) -> Result<Option<FilterBitmaps>> {
         let columns = self.whole_columns(column)?;
         let ([column], true) = (columns.as_slice(), self.preorder.is_some()) else {
             return Ok(None);
@@ -504,20 +506,20 @@ impl Chunk for MemoryChunk {
         if matches!(view.rows, Rows::Sparse(rows) if !rows.is_sorted_by(|a, b| a < b)) {
             return Ok(None);
         }
-        let verdicts: Vec<Verdict> = match view.values {
+        let verdicts: Vec<FilterOutcome> = match view.values {
             Values::Dict { ids, dict } => {
-                let of_values = judge(Distinct::Values(dict));
-                let of_id = |id: &u32| of_values.get(*id as usize).copied().unwrap_or(Verdict::No);
+                let of_values = judge(ColumnValues::Values(dict));
+                let of_id = |id: &u32| of_values.get(*id as usize).copied().unwrap_or(FilterOutcome::No);
                 ids.iter().map(of_id).collect()
             }
             Values::Int(values) => {
                 let ranges: Vec<(i64, i64)> = values.iter().map(|v| (v & !63, v | 63)).collect();
-                judge(Distinct::Ranges(&ranges))
+                judge(ColumnValues::Ranges(&ranges))
             }
             _ => return Ok(None),
         };
         let words = vec![0; self.spans.len().div_ceil(64)];
-        let mut sorted = Sorted {
+        let mut sorted = FilterBitmaps {
             kept: words.clone(),
             unsure: words,
         };
@@ -527,9 +529,9 @@ impl Chunk for MemoryChunk {
                 Rows::Sparse(rows) => rows[at] as usize,
             };
             let words = match verdict {
-                Verdict::No => continue,
-                Verdict::Yes => &mut sorted.kept,
-                Verdict::Unsure => &mut sorted.unsure,
+                FilterOutcome::No => continue,
+                FilterOutcome::Yes => &mut sorted.kept,
+                FilterOutcome::Unsure => &mut sorted.unsure,
             };
             // Unwanted rows get arbitrary bits, as the trait allows.
             if wanted[row / 64] != 0 || row % 2 == 0 {

@@ -9,8 +9,8 @@ use proptest::prelude::*;
 use query::ast::Query;
 use query::budget::{Budget, Limits};
 use query::metrics::{
-    Accumulator, Elsewhere, Intervals, MetricsPartial, MetricsPlan, MetricsRequest, Series, SeriesSet, metrics_chunk,
-    metrics_chunk_at,
+    Accumulator, Intervals, MetricsPartial, MetricsPlan, MetricsRequest, Series, SeriesSet, SplitTraceTest,
+    metrics_chunk, metrics_chunk_at,
 };
 use query::{Error, limits};
 
@@ -38,7 +38,7 @@ fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> Seri
     let sum = Accumulator::new(&plan, 1, &budget, Box::new(|_, _| ()));
     let mut joins = BTreeSet::new();
     let seen = RefCell::new(BTreeSet::new());
-    let elsewhere = Elsewhere {
+    let elsewhere = SplitTraceTest {
         is_split: &|id| split.contains(id),
         are_first: &|spans| spans.iter().map(|span| seen.borrow_mut().insert(*span)).collect(),
     };
@@ -223,15 +223,15 @@ fn the_series_limit_keeps_the_smallest_labels_in_any_merge_order() {
         let mut all = MetricsPartial::new(&plan);
         order.iter().for_each(|n| all.merge(part(*n), 2));
         let set = all.finish(&plan, &budget).unwrap();
-        (describe(&set.series), set.is_cut)
+        (describe(&set.series), set.is_truncated)
     };
     let expected = ("{span.n=1} 1000:2 2000:0\n{span.n=2} 1000:1 2000:0\n".to_owned(), true);
     assert_eq!(answer([1, 2, 3, 4, 1]), expected);
     assert_eq!(answer([4, 1, 3, 1, 2]), expected);
     let mut few = MetricsPartial::new(&plan);
-    for (n, is_cut) in [(1, false), (2, false), (3, true)] {
+    for (n, is_truncated) in [(1, false), (2, false), (3, true)] {
         few.merge(part(n), 2);
-        assert_eq!(few.is_cut(), is_cut, "{n}");
+        assert_eq!(few.is_truncated(), is_truncated, "{n}");
     }
 }
 
@@ -254,11 +254,11 @@ fn the_busiest_of_too_many_series_is_found() {
         }
         all.finish(&plan, &budget).map(|mut set| {
             set.keep_first(2);
-            (describe(&set.series), set.is_cut)
+            (describe(&set.series), set.is_truncated)
         })
     };
     let counted = "{ } | count_over_time() by(span.n)";
-    for (stages, expected, is_cut) in [
+    for (stages, expected, is_truncated) in [
         ("| topk(1)", "{span.n=1} 2000:0\n{span.n=5} 1000:5\n", false),
         ("| bottomk(1)", "{span.n=1} 1000:1 2000:0\n", false),
         ("> 4", "{span.n=5} 1000:5\n", false),
@@ -266,7 +266,11 @@ fn the_busiest_of_too_many_series_is_found() {
         ("", "{span.n=1} 1000:1 2000:0\n{span.n=2} 1000:2 2000:0\n", true),
     ] {
         let text = format!("{counted} {stages}");
-        assert_eq!(answer(&text, None).unwrap(), (expected.to_owned(), is_cut), "{text}");
+        assert_eq!(
+            answer(&text, None).unwrap(),
+            (expected.to_owned(), is_truncated),
+            "{text}"
+        );
     }
     let maths = format!("({counted}) / ({{ span.n > 4 }} | count_over_time() by(span.n))");
     assert_eq!(answer(&maths, None).unwrap(), ("{span.n=5} 1000:1\n".to_owned(), false));
@@ -295,7 +299,7 @@ fn each_quantile_counts_towards_the_series_limit() {
     let kept = |series_max: usize| {
         let mut set = set.clone();
         set.keep_first(series_max);
-        (set.series.len(), set.is_cut)
+        (set.series.len(), set.is_truncated)
     };
     assert_eq!([kept(7), kept(6), kept(5)], [(6, false), (6, false), (5, true)]);
 }

@@ -120,7 +120,7 @@ fn values_of_all_spans_are_read_once() {
         let texts: Vec<String> = values.values().map(|value| value.text).collect();
         (
             texts.join(" "),
-            values.is_cut(),
+            values.is_truncated(),
             chunk.reads.swap(0, Ordering::Relaxed) > 0,
         )
     };
@@ -187,7 +187,7 @@ fn collections_are_bounded_and_report_truncation() {
     for name in ["c", "a", "b"] {
         names.add(Scope::Span, &name.into());
         names.add(Scope::Resource, &"x".into());
-        assert_eq!(names.is_cut(), name == "b");
+        assert_eq!(names.is_truncated(), name == "b");
     }
     assert_eq!(names.names(Scope::Span).collect::<Vec<_>>(), ["a", "b"]);
     let value = |text: &str| TagValue {
@@ -198,15 +198,15 @@ fn collections_are_bounded_and_report_truncation() {
     ["c", "a", "c", "b"]
         .into_iter()
         .for_each(|text| values.add(value(text)));
-    assert!(values.is_cut());
+    assert!(values.is_truncated());
     assert_eq!(values.values().collect::<Vec<_>>(), [value("a"), value("b")]);
     let mut values = TagValues::new(0);
     let long = "x".repeat(query::limits::TAG_VALUES_BYTES_MAX - 1);
     values.add(value(&long));
     values.add(value("a"));
-    assert!(!values.is_cut());
+    assert!(!values.is_truncated());
     values.add(value("b"));
-    assert!(values.is_cut());
+    assert!(values.is_truncated());
     assert_eq!(values.values().collect::<Vec<_>>(), [value("a"), value("b")]);
 }
 
@@ -232,7 +232,7 @@ fn values_do_not_depend_on_the_partition() {
             }
             collected.merge(values);
         }
-        assert!(collected.is_cut());
+        assert!(collected.is_truncated());
         assert!(collected.values().map(|value| value.text).eq([first.clone()]));
     }
 }
@@ -245,7 +245,7 @@ fn an_oversized_value_hides_no_others() {
     let mut others = TagValues::new(0);
     others.add(value("b".to_owned()));
     values.merge(others);
-    assert!(values.is_cut());
+    assert!(values.is_truncated());
     assert_eq!(values.values().collect::<Vec<_>>(), [value("b".to_owned())]);
 }
 
@@ -263,7 +263,7 @@ proptest! {
             for text in part {
                 values.add(TagValue { kind: "string", text: text.clone() });
                 // Forces a sort, so that later values are checked against the ceiling.
-                values.is_cut();
+                values.is_truncated();
             }
             collected.merge(values);
         }
@@ -271,7 +271,7 @@ proptest! {
         expected.sort();
         expected.dedup();
         let kept = if limit == 0 { expected.len() } else { limit.min(expected.len()) };
-        prop_assert_eq!(collected.is_cut(), kept < expected.len());
+        prop_assert_eq!(collected.is_truncated(), kept < expected.len());
         prop_assert!(collected.values().map(|value| value.text).eq(expected[..kept].iter().cloned()));
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use model::TenantId;
-use shard::read::cache::{Caches, Key, Kind, Stored};
+use shard::read::cache::{Caches, CatalogContents, Key, Kind};
 use twox_hash::XxHash3_128;
 
 /// Sorted, distinct names.
@@ -29,7 +29,7 @@ impl Key for NameListKey {
         names.iter().map(|name| name.len() + NAME_BYTES).sum()
     }
 
-    fn is_current(&self, _: &Self::Value, _: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, _: &CatalogContents<'_>) -> bool {
         // The key does not name the blocks that have these names. A list that is still in use is built again.
         false
     }

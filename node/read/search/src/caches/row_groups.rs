@@ -11,7 +11,7 @@ use std::sync::Arc;
 use hashbrown::HashSet;
 use model::TraceId;
 use model::column::{Column, ColumnRef, Dict, Note, Seconds};
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 /// Memory overhead per column: its own fields and those of its dictionary. It exceeds the rows of a small block.
 const COLUMN_BYTES: usize = 192;
@@ -48,7 +48,7 @@ impl<P: Part> Key for RowGroupKey<P> {
         self.part.heap_bytes(&cached.value) + size_of_val(&*cached.read_columns)
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.objects.has(&self.object)
     }
 }

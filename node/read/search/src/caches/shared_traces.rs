@@ -9,7 +9,7 @@ use catalog::{BlockRecord, GroupKey, SplitTraces};
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, LogIndex, TenantId, TraceId};
 use shard::indexes::long_traces::LongTraces;
-use shard::read::cache::{Caches, Key, Kind, Stored};
+use shard::read::cache::{Caches, CatalogContents, Key, Kind};
 use twox_hash::XxHash3_128;
 
 /// A block's record with its Bloom filter of trace ids.
@@ -41,7 +41,7 @@ pub struct PartKey {
 
 impl PartKey {
     /// Whether no block of the catalog has the part's spans yet.
-    pub(crate) fn is_unflushed(&self, stored: &Stored<'_>) -> bool {
+    pub(crate) fn is_unflushed(&self, stored: &CatalogContents<'_>) -> bool {
         let flushed = stored.view.watermark(self.group);
         flushed.is_some_and(|flushed| self.from >= flushed)
     }
@@ -78,7 +78,7 @@ pub(crate) fn sharing_pairs(mut all: Vec<&Arc<BlockRecord>>, reach_nanos: u64) -
 
 /// The result of probing a block's filter with the first traces of a tail part.
 #[derive(Debug, Clone, Default)]
-pub struct Probed {
+pub struct FilterProbe {
     traces: usize,
     /// The positions of those that the block may hold.
     found: Arc<[usize]>,
@@ -91,14 +91,14 @@ pub struct ProbedKey {
 }
 
 impl Key for ProbedKey {
-    type Value = Probed;
+    type Value = FilterProbe;
     const KIND: Kind = Kind::SharedTraces;
 
     fn heap_bytes(&self, probed: &Self::Value) -> usize {
         size_of_val(&*probed.found)
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.block) && self.part.is_unflushed(stored)
     }
 }
@@ -115,7 +115,7 @@ impl Key for SharedKey {
         size_of_val(&**traces)
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.0.0) && stored.has_block(self.0.1)
     }
 }
@@ -132,7 +132,7 @@ impl Key for CopiesKey {
         size_of_val(&**traces)
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.0.0) && stored.has_block(self.0.1)
     }
 }
@@ -149,7 +149,7 @@ impl Key for UnionKey {
         traces.allocation_size()
     }
 
-    fn is_current(&self, _: &Self::Value, _: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, _: &CatalogContents<'_>) -> bool {
         // The key does not name its blocks. A union that is still in use is cheap to build again.
         false
     }
@@ -207,7 +207,7 @@ pub(crate) fn check_part<'a>(
         let mut probed = caches.get(&key).unwrap_or_default();
         if probed.traces < traces.len() {
             let added = (probed.traces..traces.len()).filter(|at| block.may_hold(&traces[*at]));
-            probed = Probed {
+            probed = FilterProbe {
                 found: probed.found.iter().copied().chain(added).collect(),
                 traces: traces.len(),
             };

@@ -3,7 +3,7 @@
 //! Rows are expanded one at a time and only the wanted fields are kept. Those are charged to the query as they grow, so
 //! a query that reads no message pays for none, and one that reads too many fails before it has their memory.
 //!
-//! The attributes that have no column in the table (its tail) are decoded here too, once a query has asked for many.
+//! The attributes that have no column in the table (its overflow) are decoded here too, once a query has asked for many.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,12 +18,12 @@ use model::{Scope, ValueRef};
 use parking_lot::Mutex;
 use query::budget::{Budget, Reservation};
 
-use super::nested::{self, Nested, Typed};
+use super::nested::{self, Nested, ValuesByType};
 use super::{TableChunk, damaged};
 
 /// Offsets into a column have 32 bits, whatever the budget allows.
 const BYTES_MAX: usize = 2 << 30;
-/// After this many numbered keys, or keys of the tail, one pass decodes them all: a wildcard or `compare()` asks for thousands.
+/// After this many numbered keys, or keys of the overflow, one pass decodes them all: a wildcard or `compare()` asks for thousands.
 const PASSES_MAX: usize = 8;
 
 /// The expanded columns of one table, and their charge.
@@ -33,8 +33,8 @@ pub struct Expansion<'a> {
     only: Option<&'a [u32]>,
     held: Reservation,
     numbered_passes: AtomicUsize,
-    tail_passes: AtomicUsize,
-    tail: Mutex<HashMap<Vec<u8>, Vec<Column>>>,
+    overflow_passes: AtomicUsize,
+    overflow: Mutex<HashMap<Vec<u8>, Vec<Column>>>,
     columns: Mutex<HashMap<ColumnRef, Vec<Arc<Column>>>>,
 }
 
@@ -44,8 +44,8 @@ impl<'a> Expansion<'a> {
             only: None,
             held: Reservation::new(budget),
             numbered_passes: AtomicUsize::new(0),
-            tail_passes: AtomicUsize::new(0),
-            tail: Mutex::default(),
+            overflow_passes: AtomicUsize::new(0),
+            overflow: Mutex::default(),
             columns: Mutex::default(),
         }
     }
@@ -98,25 +98,25 @@ impl<'a> Expansion<'a> {
         Ok(known.entry(column.clone()).or_default().clone())
     }
 
-    /// A span attribute from the table's tail; `None` while a pass for this key alone is cheaper, or if memory is short.
-    pub(super) fn tail(&self, table: Prefix<'_>, key: &str) -> Result<Option<Vec<Column>>, Malformed> {
-        let (mut tail, raw) = (self.tail.lock(), table.tail());
-        if self.tail_passes.fetch_add(1, Ordering::Relaxed) == PASSES_MAX
+    /// A span attribute from the table's overflow; `None` while a pass for this key alone is cheaper, or if memory is short.
+    pub(super) fn overflow(&self, table: Prefix<'_>, key: &str) -> Result<Option<Vec<Column>>, Malformed> {
+        let (mut overflow, raw) = (self.overflow.lock(), table.overflow());
+        if self.overflow_passes.fetch_add(1, Ordering::Relaxed) == PASSES_MAX
             && (4 * raw.bytes.len() as u64) < self.held.budget().memory_free()
             && self.held.grow(2 * raw.bytes.len()).is_ok()
         {
-            let decoded = nested::tail_attributes(raw)?.into_iter();
-            tail.extend(decoded.map(|(key, values)| (key.to_vec(), values.into_columns())));
+            let decoded = nested::overflow_attributes(raw)?.into_iter();
+            overflow.extend(decoded.map(|(key, values)| (key.to_vec(), values.into_columns())));
         }
-        Ok((!tail.is_empty()).then(|| tail.get(key.as_bytes()).cloned().unwrap_or_default()))
+        Ok((!overflow.is_empty()).then(|| overflow.get(key.as_bytes()).cloned().unwrap_or_default()))
     }
 
     fn attributes(
         &self,
         table: Prefix<'_>,
         is_wanted: impl Fn(&[u8]) -> bool,
-    ) -> query::Result<HashMap<Vec<u8>, Typed>> {
-        let (mut found, mut fields) = (HashMap::<Vec<u8>, Typed>::new(), Vec::new());
+    ) -> query::Result<HashMap<Vec<u8>, ValuesByType>> {
+        let (mut found, mut fields) = (HashMap::<Vec<u8>, ValuesByType>::new(), Vec::new());
         for &row in table.llm_attribute_rows().iter().filter(|row| self.expands(**row)) {
             fields.clear();
             table.write_llm_attributes(row, &mut fields);
@@ -129,7 +129,7 @@ impl<'a> Expansion<'a> {
                     found.entry_ref(key).or_default().push(row, value);
                 }
             }
-            self.hold(bytes + (found.len() - keys_before) * size_of::<Typed>())?;
+            self.hold(bytes + (found.len() - keys_before) * size_of::<ValuesByType>())?;
         }
         Ok(found)
     }

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
-use model::column::{Cell, Column, ColumnCow, OwnedValues, Rows};
+use model::column::{Column, ColumnCow, OwnedValues, RowValue, Rows};
 use model::parts::{self, Completion, Group, Member};
 use model::{Scope, TraceId};
 use query::budget::{Budget, Reservation};
-use query::source::{Chunk, ColumnRead, ColumnRef, Expected, Resources, Reuse, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, ExpectedReads, Resources, Reuse, TimeRange, TraceRows};
 use query::value::Static;
 
 use super::gather::{ColumnGather, RowRun, runs_of};
@@ -22,7 +22,7 @@ pub(crate) const ERROR: i64 = 2;
 /// A chunk whose rows can be folded.
 pub(crate) trait Foldable: Chunk {
     /// [`Chunk::expect`] for some ascending rows only, and for their [`Foldable::resource_messages`] too.
-    fn prefetch_members(&self, _expected: &Expected, _rows: &[u32]) -> query::Result<()> {
+    fn prefetch_members(&self, _expected: &ExpectedReads, _rows: &[u32]) -> query::Result<()> {
         Ok(())
     }
 
@@ -81,7 +81,7 @@ pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> qu
     let mut rows =
         Vec::from_iter((0..ordinals.len() as u32).filter(|row| is_suspect[ordinals[*row as usize] as usize]));
     let span_ids = chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, &rows))?;
-    let key = |row: u32| (ordinals[row as usize], Cell::at(&span_ids, row).id());
+    let key = |row: u32| (ordinals[row as usize], RowValue::at(&span_ids, row).id());
     let mut counts: HashMap<_, u32> = HashMap::with_capacity(rows.len());
     rows.iter().for_each(|row| *counts.entry(key(*row)).or_default() += 1);
     rows.retain(|row| counts[&key(*row)] > 1);
@@ -96,9 +96,9 @@ pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> qu
         ColumnRef::Attribute(Scope::Resource, "service.name".into()),
         ColumnRef::Attribute(Scope::Span, parts::ADDRESS_KEY.into()),
     ];
-    let expected = Expected {
+    let expected = ExpectedReads {
         columns: wanted.to_vec(),
-        ..Expected::default()
+        ..ExpectedReads::default()
     };
     chunk.prefetch_members(&expected, &rows)?;
     let [kinds, starts, durations, names, services, addresses] =
@@ -109,17 +109,17 @@ pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> qu
         row,
         trace: key(row).0.into(),
         id: key(row).1,
-        completion: match Cell::at(&unfinished, row) {
-            Cell::Int(1) => Completion::Running,
-            Cell::Int(_) => Completion::Addition,
+        completion: match RowValue::at(&unfinished, row) {
+            RowValue::Int(1) => Completion::Running,
+            RowValue::Int(_) => Completion::Addition,
             _ => Completion::Finished,
         },
-        kind: Cell::at(&kinds, row).int() as u8,
-        start_unix_nanos: Cell::at(&starts, row).int().cast_unsigned(),
-        duration_nanos: Cell::at(&durations, row).int(),
-        name: Cell::at(&names, row).bytes(),
-        service: Cell::at(&services, row).bytes(),
-        address: Cell::at(&addresses, row).bytes(),
+        kind: RowValue::at(&kinds, row).int() as u8,
+        start_unix_nanos: RowValue::at(&starts, row).int().cast_unsigned(),
+        duration_nanos: RowValue::at(&durations, row).int(),
+        name: RowValue::at(&names, row).bytes(),
+        service: RowValue::at(&services, row).bytes(),
+        address: RowValue::at(&addresses, row).bytes(),
     });
     let resources = chunk.resource_messages(&rows)?;
     let resource = |row| resources[rows.partition_point(|other| *other < row)];
@@ -187,9 +187,9 @@ impl FoldedChunk<'_> {
             }
             _ => return Ok(Vec::new()),
         };
-        let has_value = |row: &u32| match (column, Cell::at(stored, *row)) {
-            (ColumnRef::Status | ColumnRef::StatusMessage, _) => Cell::at(&statuses, *row).int() == ERROR,
-            (ColumnRef::Attribute(..), cell) => cell != Cell::Absent,
+        let has_value = |row: &u32| match (column, RowValue::at(stored, *row)) {
+            (ColumnRef::Status | ColumnRef::StatusMessage, _) => RowValue::at(&statuses, *row).int() == ERROR,
+            (ColumnRef::Attribute(..), cell) => cell != RowValue::Absent,
             (_, cell) => cell.int() != 0 || cell.bytes().iter().any(|byte| *byte != 0),
         };
         let lacking = self.groups.iter().filter(|group| !has_value(&group.main));
@@ -244,7 +244,7 @@ impl FoldedChunk<'_> {
         });
         let (mut rows, mut offsets, mut bytes) = (Vec::new(), vec![0], Vec::new());
         let (of, mut groups) = (
-            |row: &u32| Cell::at(&stored, *row).bytes(),
+            |row: &u32| RowValue::at(&stored, *row).bytes(),
             self.groups.iter().peekable(),
         );
         for (at, row) in (0..).zip(&self.kept) {
@@ -264,7 +264,7 @@ impl FoldedChunk<'_> {
             ColumnRef::EventTimeSinceStart => self.inner.read_column(ColumnRead::all(&ColumnRef::Start))?,
             _ => Vec::new(),
         };
-        let start = |row: u32| Cell::at(&starts, self.kept[row as usize]).int().cast_unsigned();
+        let start = |row: u32| RowValue::at(&starts, self.kept[row as usize]).int().cast_unsigned();
         nested::Messages { rows, offsets, bytes }
             .into_columns(column, start)
             .map_err(damaged)
@@ -284,7 +284,7 @@ impl Chunk for FoldedChunk<'_> {
         self.inner.start_range()
     }
 
-    fn expect(&self, expected: &Expected) -> query::Result<()> {
+    fn expect(&self, expected: &ExpectedReads) -> query::Result<()> {
         self.inner.expect(expected)
     }
 

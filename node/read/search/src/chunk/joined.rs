@@ -15,11 +15,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
-use model::column::{Cell, Column, ColumnCow, Dict, OwnedValues};
+use model::column::{Column, ColumnCow, Dict, OwnedValues, RowValue};
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::{BATCH, Budget, Reservation};
-use query::source::{Chunk, ColumnRead, ColumnRef, Expected, Resources, Reuse, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, ExpectedReads, Resources, Reuse, TimeRange, TraceRows};
 use query::value::Static;
 
 use super::folded::Foldable;
@@ -76,7 +76,10 @@ impl InputChunk<'_> {
         };
         let stored_parents = chunk.read_column(ColumnRead::at(&ColumnRef::ParentSpanId, rows))?;
         let Some(distances) = distances else {
-            return Ok(rows.iter().map(|row| Cell::at(&stored_parents, *row).id()).collect());
+            return Ok(rows
+                .iter()
+                .map(|row| RowValue::at(&stored_parents, *row).id())
+                .collect());
         };
         let distances = || std::iter::zip(rows, &distances).map(|(row, up)| (*row, *up.min(row)));
         let mut parent_rows: Vec<u32> = distances().map(|(row, distance)| row - distance).collect();
@@ -87,8 +90,8 @@ impl InputChunk<'_> {
             true => ColumnRead::at(&ColumnRef::SpanId, rows).with_reuse(Reuse::Once),
             false => ColumnRead::at(&ColumnRef::SpanId, &parent_rows),
         })?;
-        let parents = distances().map(|(row, distance)| match Cell::at(&stored_parents, row) {
-            Cell::Absent if distance > 0 => Cell::at(&ids, row - distance).id(),
+        let parents = distances().map(|(row, distance)| match RowValue::at(&stored_parents, row) {
+            RowValue::Absent if distance > 0 => RowValue::at(&ids, row - distance).id(),
             stored => stored.id(),
         });
         Ok(parents.collect())
@@ -262,7 +265,7 @@ impl<'a> JoinedChunk<'a> {
     }
 
     /// Prefetches from the row groups that have wanted rows, unless those rows are cached.
-    fn prefetch(&self, expected: &Expected, wanted: Option<&[u32]>) -> query::Result<()> {
+    fn prefetch(&self, expected: &ExpectedReads, wanted: Option<&[u32]>) -> query::Result<()> {
         let groups = self.sources.iter().enumerate().filter_map(|(number, source)| {
             let InputChunk::Group(group) = source.input else {
                 return None;
@@ -295,9 +298,9 @@ impl<'a> JoinedChunk<'a> {
     }
 
     fn parent_ids(&self, wanted: Option<&[u32]>) -> query::Result<Vec<Column>> {
-        let expected = Expected {
+        let expected = ExpectedReads {
             columns: vec![ColumnRef::SpanId, ColumnRef::ParentSpanId, ColumnRef::ParentDistance],
-            ..Expected::default()
+            ..ExpectedReads::default()
         };
         self.prefetch(&expected, wanted)?;
         let (mut rows, mut parents) = (Vec::new(), Vec::new());
@@ -326,7 +329,7 @@ impl<'a> JoinedChunk<'a> {
 }
 
 impl Foldable for JoinedChunk<'_> {
-    fn prefetch_members(&self, expected: &Expected, rows: &[u32]) -> query::Result<()> {
+    fn prefetch_members(&self, expected: &ExpectedReads, rows: &[u32]) -> query::Result<()> {
         self.read_sources(Some(rows), |input, rows| input.chunk().prefetch_members(expected, rows))
             .map(drop)
     }
@@ -350,7 +353,7 @@ impl Chunk for JoinedChunk<'_> {
         self.range(|chunk| chunk.start_range())
     }
 
-    fn expect(&self, expected: &Expected) -> query::Result<()> {
+    fn expect(&self, expected: &ExpectedReads) -> query::Result<()> {
         // This chunk builds its trees from ids, and has no starts by the second.
         let mut expected = expected.clone();
         if std::mem::take(&mut expected.structure) {

@@ -30,12 +30,13 @@ use std::sync::{Arc, OnceLock};
 use block::{Columns, Fence, Field, RowGroup};
 use futures::FutureExt as _;
 use hashbrown::HashMap;
-use model::column::{Column, ColumnCow, Dict, OwnedValues, Seconds, Sorted, Verdict};
+use model::column::{Column, ColumnCow, Dict, FilterBitmaps, FilterOutcome, OwnedValues, Seconds};
 use model::{Scope, Value};
 use parking_lot::Mutex;
 use query::budget::{Budget, Reservation};
 use query::source::{
-    Chunk, ColumnRead, ColumnRef, Distinct, Expected, Note, Preorder, Resources, Reuse, TimeRange, TraceRows, ValueTest,
+    Chunk, ColumnRead, ColumnRef, ColumnValues, ExpectedReads, Note, Preorder, Resources, Reuse, TimeRange, TraceRows,
+    ValueTest,
 };
 use query::value::Static;
 use shard::read::blocks::OpenBlock;
@@ -59,7 +60,7 @@ use crate::stats::ScanStats;
 pub(super) const FEW_ROWS: usize = 16;
 
 /// Attributes without a column of their own, by their keys.
-type TailAttributes = HashMap<Vec<u8>, Vec<Column>>;
+type OverflowAttributes = HashMap<Vec<u8>, Vec<Column>>;
 
 /// The resources that a scanning thread needs to read row groups.
 #[derive(Debug, Clone)]
@@ -98,9 +99,9 @@ pub struct RowGroupChunk {
     trees: OnceLock<Arc<Trees>>,
     seconds: OnceLock<Option<Arc<Seconds>>>,
     columns: Mutex<BTreeMap<ColumnRef, Arc<[Arc<Column>]>>>,
-    tail: OnceLock<TailAttributes>,
-    /// How many tail attributes were requested.
-    tail_requests: AtomicUsize,
+    overflow: OnceLock<OverflowAttributes>,
+    /// How many overflow attributes were requested.
+    overflow_requests: AtomicUsize,
     /// Prefetched, undecoded columns: their numbers in the file, and their bytes.
     prefetched: Mutex<Vec<(Vec<usize>, RowGroup)>>,
     fetching: Mutex<Fetching>,
@@ -129,8 +130,8 @@ impl RowGroupChunk {
             trees: OnceLock::new(),
             seconds: OnceLock::new(),
             columns: Mutex::default(),
-            tail: OnceLock::new(),
-            tail_requests: AtomicUsize::new(0),
+            overflow: OnceLock::new(),
+            overflow_requests: AtomicUsize::new(0),
             prefetched: Mutex::default(),
             fetching: Mutex::default(),
             is_remote: AtomicBool::new(false),
@@ -315,13 +316,13 @@ impl RowGroupChunk {
             Stored::Field(field @ Field::Duration) => Ok(vec![plain_ints(read(&[field], field)?)]),
             Stored::Field(field) => Ok(vec![read(&[field], field)?]),
             Stored::Start => Ok(vec![read(&[Field::TraceStart, Field::Start], Field::Start)?]),
-            Stored::Attribute(key, columns) => match columns.strip_suffix(&[Field::Tail.ordinal()]) {
-                Some(others) if self.wants_whole_tail(key) => {
+            Stored::Attribute(key, columns) => match columns.strip_suffix(&[Field::Overflow.ordinal()]) {
+                Some(others) if self.wants_whole_overflow(key) => {
                     let mut found = match others {
                         [] => Vec::new(),
-                        others => self.fetch(others, |row_group| row_group.attribute_outside_tail(key))?,
+                        others => self.fetch(others, |row_group| row_group.attribute_outside_overflow(key))?,
                     };
-                    found.extend(self.tail()?.get(key).into_iter().flatten().cloned());
+                    found.extend(self.overflow()?.get(key).into_iter().flatten().cloned());
                     Ok(last_values(found, self.row_count()))
                 }
                 _ => self.read_attribute(key, &columns, None),
@@ -436,7 +437,7 @@ impl RowGroupChunk {
                 Vec::from_iter(Some(self.texts_at(columns[0], rows)?).filter(|column| !column.view().values.is_empty()))
             }
             Stored::Attribute(key, columns) => {
-                if columns.contains(&Field::Tail.ordinal()) && self.wants_whole_tail(key) {
+                if columns.contains(&Field::Overflow.ordinal()) && self.wants_whole_overflow(key) {
                     return Ok(None);
                 }
                 self.read_attribute(key, &columns, Some(rows))?
@@ -505,10 +506,10 @@ impl Chunk for RowGroupChunk {
         })
     }
 
-    fn expect(&self, expected: &Expected) -> query::Result<()> {
+    fn expect(&self, expected: &ExpectedReads) -> query::Result<()> {
         // First, because looking up a column decodes its resource attribute alone.
         self.expect_resources(&expected.columns)?;
-        self.expect_tail(&expected.columns);
+        self.expect_overflow(&expected.columns);
         // Prefetching a single column gains nothing.
         let uncharged = self.uncharged_columns(expected)?;
         if uncharged.len() <= 1 {
@@ -585,8 +586,8 @@ impl Chunk for RowGroupChunk {
         &self,
         column: &ColumnRef,
         wanted: &[u64],
-        judge: &dyn Fn(Distinct<'_>) -> Vec<Verdict>,
-    ) -> query::Result<Option<Sorted>> {
+        judge: &dyn Fn(ColumnValues<'_>) -> Vec<FilterOutcome>,
+    ) -> query::Result<Option<FilterBitmaps>> {
         self.sorted(column, wanted, judge)
     }
 
@@ -652,7 +653,7 @@ impl Chunk for RowGroupChunk {
         self.block.index().has_folded_parts()
     }
 
-    fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
+    fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(ColumnValues<'_>) -> bool) -> bool {
         self.index_allows(column, accepts)
     }
 

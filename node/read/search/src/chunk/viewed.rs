@@ -18,13 +18,14 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use hashbrown::HashMap;
-use model::column::{Cell, Column, ColumnCow, Dict, OwnedValues, Seconds};
+use model::column::{Column, ColumnCow, Dict, OwnedValues, RowValue, Seconds};
 use model::weight::RowWeights;
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::{Budget, Reservation};
 use query::source::{
-    Chunk, ColumnRead, ColumnRef, Distinct, Expected, Note, Preorder, Resources, Reuse, TimeRange, TraceRows, ValueTest,
+    Chunk, ColumnRead, ColumnRef, ColumnValues, ExpectedReads, Note, Preorder, Resources, Reuse, TimeRange, TraceRows,
+    ValueTest,
 };
 use query::value::Static;
 use query::view::{Grants, View};
@@ -276,7 +277,7 @@ impl ViewedChunk<'_> {
         let mut earliest = vec![u64::MAX; traces.ids.len()];
         for (row, ordinal) in (0..).zip(traces.ordinals) {
             let known = &mut earliest[*ordinal as usize];
-            *known = Cell::at(&starts, row).int().cast_unsigned().min(*known);
+            *known = RowValue::at(&starts, row).int().cast_unsigned().min(*known);
         }
         Ok(earliest)
     }
@@ -327,18 +328,18 @@ impl Chunk for ViewedChunk<'_> {
         Ok(self.inner.weights(Reuse::Once)?.of_rows(own_rows))
     }
 
-    fn expect(&self, expected: &Expected) -> query::Result<()> {
+    fn expect(&self, expected: &ExpectedReads) -> query::Result<()> {
         let mut columns = Vec::new();
         for column in expected.columns.iter().filter(|column| !self.is_hidden(column)) {
             if self.notes.find::<Columns>(&column_name(column))?.is_none() {
                 columns.push(column.clone());
             }
         }
-        self.inner.expect(&Expected {
+        self.inner.expect(&ExpectedReads {
             columns,
             traces: expected.traces && self.notes.find::<Traces>("traces")?.is_none(),
             seconds: expected.seconds && self.notes.find::<Option<Arc<Seconds>>>("seconds")?.is_none(),
-            ..Expected::default()
+            ..ExpectedReads::default()
         })
     }
 
@@ -416,7 +417,7 @@ impl Chunk for ViewedChunk<'_> {
         !self.is_hidden(column) && (self.has_substitutes(column) || self.inner.may_contain(column, value))
     }
 
-    fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
+    fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(ColumnValues<'_>) -> bool) -> bool {
         let is_edited = matches!(
             column,
             ColumnRef::Attribute(Scope::Resource | Scope::Instrumentation, _)

@@ -4,7 +4,7 @@
 //! of the earliest one, and not from the start of the block.
 
 use model::{BlockId, TenantId};
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use super::measures::Measure;
 use super::overlap::Overlap;
@@ -37,7 +37,7 @@ impl Key for LastKey {
         of_correction + size_of_val(last.other_blocks.as_slice()) + last.seam_spans.heap_bytes() + self.measure.len()
     }
 
-    fn is_current(&self, last: &Last, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, last: &Last, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.own) && last.other_blocks.iter().all(|id| stored.has_block(*id))
     }
 }

@@ -15,7 +15,7 @@ use model::{BlockId, TraceId};
 use query::source::TimeRange;
 use shard::live::head::Tail;
 use shard::read::blocks::Probes;
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use super::Corrector;
 use super::counting::{self, Failure};
@@ -65,7 +65,7 @@ impl Key for SharingKey {
         size_of::<Sharing>() + size_of_val(&*sharing.traces) + of_seams + 2 * size_of_val(self.0.as_slice())
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         self.0.iter().all(|id| stored.has_block(*id))
     }
 }

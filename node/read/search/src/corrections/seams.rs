@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::BlockRecord;
-use model::column::{Cell, Rows};
+use model::column::{RowValue, Rows};
 use model::{BlockId, Scope, TraceId};
 use query::source::{Chunk, ColumnRead, ColumnRef};
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 use twox_hash::XxHash3_64;
 
 use super::counting::{self, Failure, on_query_thread};
@@ -69,7 +69,7 @@ impl Key for SeamKey {
         size_of_val(&**spans)
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.0)
     }
 }
@@ -132,7 +132,7 @@ fn add_hashes(chunk: &dyn Chunk, has_parts: bool, hashes: &mut BTreeMap<(TraceId
     let starts = chunk.read_column(ColumnRead::all(&ColumnRef::Start))?;
     for ((row, ordinal), hash) in (0..).zip(traces.ordinals).zip(of_rows) {
         let trace = traces.ids[*ordinal as usize];
-        let interval = Cell::at(&starts, row).int().cast_unsigned() / INTERVAL_NANOS;
+        let interval = RowValue::at(&starts, row).int().cast_unsigned() / INTERVAL_NANOS;
         let sum = hashes.entry((trace, interval as u32)).or_default();
         *sum = sum.wrapping_add(hash);
     }
@@ -153,11 +153,11 @@ fn add_column(chunk: &dyn Chunk, column: &ColumnRef, of_rows: &mut [u64]) -> que
     rows.dedup();
     let name = XxHash3_64::oneshot(format!("{column:?}").as_bytes());
     for row in rows {
-        let value = match Cell::at(&values, row) {
-            Cell::Absent | Cell::Int(0) => continue,
-            Cell::Int(number) => number.cast_unsigned(),
-            Cell::Bytes(bytes) => XxHash3_64::oneshot(bytes),
-            Cell::Other => 0,
+        let value = match RowValue::at(&values, row) {
+            RowValue::Absent | RowValue::Int(0) => continue,
+            RowValue::Int(number) => number.cast_unsigned(),
+            RowValue::Bytes(bytes) => XxHash3_64::oneshot(bytes),
+            RowValue::Other => 0,
         };
         let hash = &mut of_rows[row as usize];
         *hash = XxHash3_64::oneshot([*hash, name, value].map(u64::to_le_bytes).as_flattened());

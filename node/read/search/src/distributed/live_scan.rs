@@ -5,14 +5,14 @@
 //! coordinating node                           leader
 //! catalog ─► plan, watermarks ──────────────► its tails above the same watermarks
 //!                                             + the rows of their traces in blocks ─► the same query
-//! blocks, without the claimed traces ◄─────── result, claimed traces
+//! blocks, without the joined traces ◄──────── result, joined traces
 //! ```
 //! The work is divided so that the merged result is that of one node:
 //!
 //! | the query | the leader | the coordinating node |
 //! |---|---|---|
-//! | joins traces | evaluates each live trace whole, and *claims* those that may also be in blocks | treats claimed traces as split, and never joins them |
-//! | counts each span once | the same, but claims only the traces of which a span has a copy in a block | the same |
+//! | joins traces | evaluates each live trace whole, and joins those that may also be in blocks | treats the leader's joined traces as split, and never joins them again |
+//! | counts each span once | the same, but joins only the traces of which a span has a copy in a block | the same |
 //! | adds up stored tables | counts its tails, and sends the corrections for their split traces | adds them to its own corrections |
 //! | ignores duplicates | scans its tails | scans the blocks |
 //!
@@ -52,16 +52,16 @@ pub struct LiveResult {
     /// For a plan that adds up stored tables: the encoded corrections for the live traces that are split. Otherwise it is empty.
     pub(crate) corrections: Bytes,
     /// Traces that the result covers entirely, although blocks may hold parts of them.
-    pub(crate) claimed: Vec<TraceId>,
-    /// The earliest time of the blocks in which the leader found claimed traces.
-    pub(crate) claimed_from_unix_nanos: u64,
+    pub(crate) joined_by_leader: Vec<TraceId>,
+    /// The earliest time of the blocks in which the leader found parts of these traces.
+    pub(crate) joined_from_unix_nanos: u64,
     /// Whether the tenant has live spans there.
     pub(crate) has_spans: bool,
     pub stats: ScanStats,
 }
 
 query::impl_codec! {
-    LiveResult { found, corrections, claimed, claimed_from_unix_nanos, has_spans, stats }
+    LiveResult { found, corrections, joined_by_leader, joined_from_unix_nanos, has_spans, stats }
 }
 
 query::impl_enum_codec! {
@@ -72,8 +72,8 @@ query::impl_enum_codec! {
 #[derive(Debug, Default)]
 pub struct ScannedTails {
     pub(crate) results: Vec<LiveResult>,
-    pub(crate) claimed: Arc<HashSet<TraceId>>,
-    pub(crate) claimed_from_unix_nanos: u64,
+    pub(crate) joined_by_leader: Arc<HashSet<TraceId>>,
+    pub(crate) joined_from_unix_nanos: u64,
     _held: Option<Reservation>,
 }
 
@@ -82,16 +82,16 @@ impl ScannedTails {
     ///
     /// Errors: budget errors.
     pub fn new(results: Vec<LiveResult>, budget: &Budget) -> query::Result<Self> {
-        // The hash set of the claimed traces takes up to twice their size.
+        // The hash set of the joined traces takes up to twice their size.
         let bytes = |result: &LiveResult| {
-            result.found.len() + result.corrections.len() + 3 * size_of_val(result.claimed.as_slice())
+            result.found.len() + result.corrections.len() + 3 * size_of_val(result.joined_by_leader.as_slice())
         };
         let held = budget.reserve(results.iter().map(bytes).sum())?;
-        let claiming = || results.iter().filter(|result| !result.claimed.is_empty());
-        let earliest = claiming().map(|result| result.claimed_from_unix_nanos).min();
+        let joining = || results.iter().filter(|result| !result.joined_by_leader.is_empty());
+        let earliest = joining().map(|result| result.joined_from_unix_nanos).min();
         Ok(Self {
-            claimed: Arc::new(claiming().flat_map(|result| &result.claimed).copied().collect()),
-            claimed_from_unix_nanos: earliest.unwrap_or(u64::MAX),
+            joined_by_leader: Arc::new(joining().flat_map(|result| &result.joined_by_leader).copied().collect()),
+            joined_from_unix_nanos: earliest.unwrap_or(u64::MAX),
             results,
             _held: Some(held),
         })

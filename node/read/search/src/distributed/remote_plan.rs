@@ -66,7 +66,7 @@ pub struct Rules {
 
 /// The traces that are being erased, as a request names them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Hidden {
+pub enum HiddenTraceList {
     /// Ascending.
     Listed(Vec<TraceId>),
     /// Too many to list. The receiver hides the traces that its own search for these `erase` rules has found, and
@@ -74,7 +74,7 @@ pub enum Hidden {
     FoundBy(Vec<String>),
 }
 
-impl Hidden {
+impl HiddenTraceList {
     pub const NONE: Self = Self::Listed(Vec::new());
 
     /// Names the ascending `traces`, which `rules` have found, to a node that reads only those that satisfy `may_read`.
@@ -129,9 +129,9 @@ impl RemotePlan {
     }
 
     /// The checks of a request that its types cannot express.
-    pub(crate) fn is_valid(&self, hidden: &Hidden) -> bool {
+    pub(crate) fn is_valid(&self, hidden: &HiddenTraceList) -> bool {
         !matches!(self, Self::Select(rules, _) if rules.selectors.len() > SELECTORS_MAX)
-            && !matches!(hidden, Hidden::Listed(traces) if !traces.is_sorted())
+            && !matches!(hidden, HiddenTraceList::Listed(traces) if !traces.is_sorted())
     }
 
     /// The traces that the plan is about; `None` if it may read any.
@@ -166,5 +166,5 @@ impl_enum_codec! {
         11: Survey(survey),
         12: Export(selector, window),
     }
-    Hidden { 0: Listed(traces), 1: FoundBy(rules) }
+    HiddenTraceList { 0: Listed(traces), 1: FoundBy(rules) }
 }

@@ -14,7 +14,7 @@ use query::codec::{Codec, Malformed, decode};
 use query::view::View;
 use query::{impl_codec, impl_enum_codec};
 
-use crate::distributed::remote_plan::{Hidden, RemotePlan};
+use crate::distributed::remote_plan::{HiddenTraceList, RemotePlan};
 
 /// Begins every request. A patch release that changes a request, a response or the result of a plan raises the revision.
 pub const FORMAT: &[u8] = concat!(
@@ -38,7 +38,7 @@ pub struct ScanQuery {
     pub tenant: TenantId,
     pub plan: RemotePlan,
     pub limits: Limits,
-    pub hidden: Hidden,
+    pub hidden: HiddenTraceList,
     pub view: Option<Arc<View>>,
 }
 

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 use shard::read::blocks::OpenBlock;
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use crate::context::QueryContext;
 use crate::plan::job::Job;
@@ -65,7 +65,7 @@ impl Key for AggregatesKey {
         self.query.len() + self.inputs.len() + size_of::<Entry>() + partial.heap_bytes() + size_of_val(&**joins)
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.block)
     }
 }
@@ -82,7 +82,7 @@ impl Key for RecentQueryKey {
         0
     }
 
-    fn is_current(&self, _: &Self::Value, _: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, _: &CatalogContents<'_>) -> bool {
         true
     }
 }
@@ -193,7 +193,7 @@ impl BlockAggregates {
         let fences = block.index().fences();
         let split = match stage.split.isolated.contains(&id) {
             true => Vec::new(),
-            false => vec![&*stage.split.listed, &*stage.split.claimed, &stage.split.tail],
+            false => vec![&*stage.split.listed, &*stage.split.joined_by_leader, &stage.split.tail],
         };
         let probes = split.iter().map(|traces| traces.len()).sum::<usize>();
         let rows: usize = groups.iter().map(|group| fences[*group].rows as usize).sum();

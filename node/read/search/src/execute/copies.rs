@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 use catalog::BlockRecord;
 use hashbrown::{HashMap, HashSet};
-use model::column::Cell;
+use model::column::RowValue;
 use model::parts::kinds_agree;
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRead, ColumnRef, Expected, TimeRange};
+use query::source::{Chunk, ColumnRead, ColumnRef, ExpectedReads, TimeRange};
 use seeded_bugs::SeededBug;
 use shard::read::blocks::{OpenBlock, Probes};
 
@@ -313,10 +313,10 @@ impl ScanOperator for SpanIds {
         let Ok(home) = self.homes.binary_search_by_key(&site.job.home(), |(home, _)| *home) else {
             return Ok(ChunkOutcome::default());
         };
-        chunk.expect(&Expected {
+        chunk.expect(&ExpectedReads {
             columns: vec![ColumnRef::SpanId, ColumnRef::Kind],
             traces: true,
-            ..Expected::default()
+            ..ExpectedReads::default()
         })?;
         let traces = chunk.traces()?;
         let is_shared = Vec::from_iter(traces.ids.iter().map(|trace| self.homes[home].1.contains(trace)));
@@ -330,8 +330,8 @@ impl ScanOperator for SpanIds {
             let kinds = chunk.read_column(ColumnRead::at(&ColumnRef::Kind, &rows))?;
             self.rows.lock().extend(rows.iter().map(|row| {
                 let trace = traces.ids[traces.ordinals[*row as usize] as usize];
-                let id = u64::from_be_bytes(Cell::at(&ids, *row).id());
-                (trace.to_u128(), id, Cell::at(&kinds, *row).int() as u8, home as u32)
+                let id = u64::from_be_bytes(RowValue::at(&ids, *row).id());
+                (trace.to_u128(), id, RowValue::at(&kinds, *row).int() as u8, home as u32)
             }));
         }
         Ok(ChunkOutcome::default())

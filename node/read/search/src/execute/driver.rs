@@ -40,7 +40,7 @@ const NARROWED_MAX: usize = 1024;
 pub(crate) type Assignment = (Vec<Job>, SplitSet);
 
 /// A result for the coordinating node, the traces that it has to join, and the cost.
-pub(crate) type Served<T> = (T, Vec<(TraceId, Piece)>, ScanStats);
+pub(crate) type RemoteResult<T> = (T, Vec<(TraceId, Piece)>, ScanStats);
 
 /// One scan. Errors of all methods: budget errors. Unreadable data is reported in the statistics instead.
 pub(crate) struct Driver<'a, W> {

@@ -38,7 +38,7 @@ pub use crate::execute::operator::ProgressObserver;
 use crate::execute::operator::{ScanOperator, ScanProgress, Site};
 use crate::execute::split_traces::{Demands, Joiner, open_places};
 use crate::piece::Piece;
-use crate::plan::job::{Job, JoinedPlaces, Later};
+use crate::plan::job::{Job, JoinedPlaces, RemainingWork};
 use crate::plan::stage::Stages;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
@@ -50,9 +50,9 @@ struct Shared {
     snapshot: Arc<Snapshot>,
     context: QueryContext,
     jobs: Vec<Job>,
-    later: Later,
+    later: RemainingWork,
     state: Mutex<State>,
-    /// Notified when a job ends or is claimed for another node, and when the query fails.
+    /// Notified when a job ends or is assigned to another node, and when the query fails.
     job_events: Notify,
     threads: Mutex<Threads>,
 }
@@ -84,7 +84,7 @@ pub(crate) async fn run(
     snapshot: &Arc<Snapshot>,
     context: &QueryContext,
     (operator, stages): (Arc<dyn ScanOperator>, &Arc<Stages>),
-    (jobs, later): (Vec<Job>, Later),
+    (jobs, later): (Vec<Job>, RemainingWork),
     stats: &mut ScanStats,
 ) -> Result<()> {
     context.scheduler.before_scan().await;
@@ -384,7 +384,7 @@ impl Shared {
                 }
                 chunk.count_reads(&mut cost);
             }
-            Job::Trace(trace) if self.snapshot.scanned.claimed.contains(trace) => {
+            Job::Trace(trace) if self.snapshot.scanned.joined_by_leader.contains(trace) => {
                 cost.note_unavailable(self.snapshot.missing.clone());
             }
             Job::Trace(trace) => {
@@ -410,7 +410,8 @@ impl Shared {
             }
             Job::Join { traces, places, .. } => {
                 let Snapshot { scanned, hidden, .. } = &*self.snapshot;
-                let is_own = |trace: &TraceId| !scanned.claimed.contains(trace) && hidden.binary_search(trace).is_err();
+                let is_own =
+                    |trace: &TraceId| !scanned.joined_by_leader.contains(trace) && hidden.binary_search(trace).is_err();
                 let traces = Vec::from_iter(traces.iter().copied().filter(is_own));
                 self.join(site, &traces, places, fetch_context, &mut cost)?;
             }

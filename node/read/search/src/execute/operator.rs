@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use query::answer::Place;
 use query::budget::Budget;
 use query::source::Chunk;
-use query::{Inspected, Prefilter};
+use query::{InspectedCounts, Prefilter};
 
 use crate::chunk::row_group::FetchContext;
 use crate::distributed::remote_plan::RemotePlan;
@@ -64,7 +64,7 @@ impl<'a> Site<'a> {
 /// The result of scanning one chunk, besides that which the operator keeps.
 #[derive(Default)]
 pub(crate) struct ChunkOutcome {
-    pub(crate) inspected: Inspected,
+    pub(crate) inspected: InspectedCounts,
     /// The split traces that the operator wants to see whole.
     pub(crate) split: Vec<(TraceId, Piece)>,
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use model::BlockId;
-use model::words::Sought;
+use model::words::SoughtWords;
 use query::answer::Place;
 use query::budget::Budget;
 use query::codec::{Codec, decode};
@@ -24,26 +24,26 @@ use crate::stats::ScanStats;
 
 /// The partial results and statistics of a scan.
 #[derive(Debug, Default)]
-pub struct Scanned<T> {
+pub struct ScanResult<T> {
     /// In no particular order.
     pub parts: Vec<T>,
     pub stats: ScanStats,
     /// Why the scan ended early: cancellation, or a limit.
-    pub cut: Option<query::Error>,
+    pub stopped_by: Option<query::Error>,
 }
 
-impl<T> Scanned<T> {
+impl<T> ScanResult<T> {
     /// The parts, and statistics that report an early end as missing data.
     pub(crate) fn into_partial(mut self) -> (Vec<T>, ScanStats) {
         self.stats
             .missing
-            .extend(self.cut.map(|error| Reason::limit(error.to_string())));
+            .extend(self.stopped_by.map(|error| Reason::limit(error.to_string())));
         (self.parts, self.stats)
     }
 }
 
 /// Receives the parts collected since its last call.
-pub type ScanObserver<T> = Arc<dyn ProgressObserver<Scanned<T>>>;
+pub type ScanObserver<T> = Arc<dyn ProgressObserver<ScanResult<T>>>;
 
 struct Scan<T, F> {
     work: F,
@@ -63,7 +63,7 @@ pub async fn scan<T, F>(
     context: &QueryContext,
     observer: Option<ScanObserver<T>>,
     work: F,
-) -> Result<Scanned<T>>
+) -> Result<ScanResult<T>>
 where
     T: Codec + Default + Send + 'static,
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
@@ -74,11 +74,11 @@ where
 /// [`scan`] without the row groups that word indexes rule out for `sought`. Other processes may take part with `remote`.
 pub(crate) async fn scan_for<T: Codec + Default + Send + 'static>(
     snapshot: &Arc<Snapshot>,
-    (window, sought, remote): (TimeRange, Option<Sought>, Option<RemotePlan>),
+    (window, sought, remote): (TimeRange, Option<SoughtWords>, Option<RemotePlan>),
     context: &QueryContext,
     observer: Option<ScanObserver<T>>,
     work: impl Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
-) -> Result<Scanned<T>> {
+) -> Result<ScanResult<T>> {
     // A report follows a job, and so would confirm a word that the view hides.
     let observer = observer.filter(|_| context.view.is_none() || sought.is_none());
     let scan = Scan {
@@ -93,7 +93,7 @@ pub(crate) async fn scan_for<T: Codec + Default + Send + 'static>(
         driver.merge_live().await?;
         driver.run_planned(|_| true).await
     };
-    let cut = match scanning.await {
+    let stopped_by = match scanning.await {
         Ok(()) => None,
         Err(Error::Query(error)) if matches!(error.kind(), query::Kind::Cancelled | query::Kind::TooExpensive) => {
             Some(error)
@@ -101,7 +101,11 @@ pub(crate) async fn scan_for<T: Codec + Default + Send + 'static>(
         Err(error) => return Err(error),
     };
     let (parts, stats) = (driver.operator.parts.take(), driver.stats);
-    Ok(Scanned { parts, stats, cut })
+    Ok(ScanResult {
+        parts,
+        stats,
+        stopped_by,
+    })
 }
 
 /// Calls `work` for row groups of another node's scan.
@@ -156,8 +160,12 @@ where
 
     fn report_progress(&self, ScanProgress { stats, .. }: ScanProgress) -> query::Result<()> {
         if let Some(observer) = &self.observer {
-            let (parts, cut) = (self.parts.take(), None);
-            observer.show(Scanned { parts, stats, cut });
+            let (parts, stopped_by) = (self.parts.take(), None);
+            observer.show(ScanResult {
+                parts,
+                stats,
+                stopped_by,
+            });
         }
         Ok(())
     }

@@ -124,7 +124,7 @@ pub(crate) fn row_group_jobs(
 
 /// The work of a scan that comes after the jobs which are running.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Later {
+pub(crate) struct RemainingWork {
     pub(crate) jobs: usize,
     pub(crate) spans: u64,
 }

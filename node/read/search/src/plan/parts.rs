@@ -1,6 +1,6 @@
 //! Decides whether a metrics query has to join split traces, because parts of their spans may lie in different chunks.
 //!
-//! The decision holds for a whole scan of one node. A leader that joins claims its traces, and the coordinating node leaves
+//! The decision holds for a whole scan of one node. A leader that joins reports its traces, and the coordinating node leaves
 //! them out; a leader that does not has no parts among its traces, so its counts are the same either way.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use futures::{Stream, StreamExt as _};
 use model::BlockId;
 use model::times::JOINED_WITHIN_NANOS;
 use query::source::TimeRange;
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use crate::context::QueryContext;
 use crate::plan::opening::CONCURRENT_OPENS;
@@ -29,7 +29,7 @@ impl Key for HasPartsKey {
         0
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.0)
     }
 }

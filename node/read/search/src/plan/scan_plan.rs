@@ -10,7 +10,7 @@
 //!   away are read only by joins ([`crate::plan::long_traces`]).
 //! - A query holds the indexes of one stage, however many blocks its window has, and they are charged ([`crate::plan::opening`]). A search
 //!   that has enough newer matches never opens the other blocks.
-//! - Batches follow from the catalog alone, so a leader knows in which blocks its claims will hold. Stages depend on the free memory.
+//! - Batches follow from the catalog alone, so a leader knows in which blocks its joins will hold. Stages depend on the free memory.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use catalog::{BlockRecord, SplitTraces};
 use futures::FutureExt as _;
 use hashbrown::{HashMap, HashSet};
 use model::times::JOINED_WITHIN_NANOS;
-use model::words::Sought;
+use model::words::SoughtWords;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::budget::Budget;
 use query::source::TimeRange;
@@ -30,7 +30,7 @@ use shard::read::blocks::{Blocks, OpenBlock, Probes};
 use crate::caches::shared_traces::{self, FilteredBlock};
 use crate::context::QueryContext;
 use crate::error::{chain, unreadable};
-use crate::plan::job::{Job, JoinedPlaces, Later, OutsideParts, row_group_jobs};
+use crate::plan::job::{Job, JoinedPlaces, OutsideParts, RemainingWork, row_group_jobs};
 use crate::plan::opening::{IndexCharge, Opened, StageProbes, few_listed, if_few, open_leading, read_filters};
 use crate::plan::split_set::SplitSet;
 use crate::plan::stage::Stage;
@@ -67,8 +67,8 @@ pub(crate) struct ScanPlanner<'a> {
     taken: usize,
     /// The end of the current batch in `inside`.
     batch_end: usize,
-    /// Whether the leaders' claims hold in the current batch.
-    claims_hold: bool,
+    /// Whether the leaders' joins hold in the current batch.
+    leader_joins_hold: bool,
     /// The open blocks of the current stage.
     charge: IndexCharge,
     stages: usize,
@@ -84,8 +84,8 @@ pub(crate) struct ScanPlanner<'a> {
     pruning: Option<Pruning>,
     /// Row groups that words have ruled out since the last stage.
     pruned: usize,
-    /// Blocks that stay out of the batches in which leaders' claims hold, although pruning has moved them up.
-    unclaimed: HashSet<BlockId>,
+    /// Blocks that stay out of the batches in which leaders' joins hold, although pruning has moved them up.
+    without_leader_joins: HashSet<BlockId>,
 }
 
 impl<'a> ScanPlanner<'a> {
@@ -112,7 +112,7 @@ impl<'a> ScanPlanner<'a> {
             inside,
             taken: 0,
             batch_end: 0,
-            claims_hold: true,
+            leader_joins_hold: true,
             charge: IndexCharge::default(),
             stages: 0,
             scanned_spooled: None,
@@ -121,7 +121,7 @@ impl<'a> ScanPlanner<'a> {
             checks_all_neighbours: false,
             pruning: None,
             pruned: 0,
-            unclaimed: HashSet::new(),
+            without_leader_joins: HashSet::new(),
         }
     }
 
@@ -170,7 +170,7 @@ impl<'a> ScanPlanner<'a> {
             SplitTraceHandling::JoinOnly(traces) => {
                 stage.split = SplitSet {
                     listed: Arc::clone(traces),
-                    claimed: self.claimed(),
+                    joined_by_leader: self.joined_by_leader(),
                     scanned: inside.iter().map(|opened| (opened.0.id, filtered(opened))).collect(),
                     ..SplitSet::default()
                 };
@@ -205,8 +205,9 @@ impl<'a> ScanPlanner<'a> {
     /// Whether the scan looks for traces by their ids, apart from split ones.
     fn probes_every_block(&self) -> bool {
         let snapshot = self.snapshot;
-        let names_traces =
-            !snapshot.hidden.is_empty() || snapshot.only_in_blocks.is_some() || !snapshot.scanned.claimed.is_empty();
+        let names_traces = !snapshot.hidden.is_empty()
+            || snapshot.only_in_blocks.is_some()
+            || !snapshot.scanned.joined_by_leader.is_empty();
         names_traces || self.checks_all_neighbours
     }
 
@@ -313,16 +314,16 @@ impl<'a> ScanPlanner<'a> {
     }
 
     /// The size of those blocks that no stage has taken.
-    pub(crate) fn later(&self) -> Later {
+    pub(crate) fn later(&self) -> RemainingWork {
         let records = || self.inside.iter().skip(self.taken);
-        Later {
+        RemainingWork {
             jobs: records().map(|record| record.row_groups.len()).sum(),
             spans: records().map(|record| record.spans).sum(),
         }
     }
 
     /// Leaves out the blocks and row groups that word indexes rule out; call it before the first stage.
-    pub(crate) async fn prune(&mut self, sought: Option<Sought>) {
+    pub(crate) async fn prune(&mut self, sought: Option<SoughtWords>) {
         let Some(sought) = sought.filter(|_| !self.inside.is_empty()) else {
             return;
         };
@@ -337,14 +338,14 @@ impl<'a> ScanPlanner<'a> {
             .await;
         let Some(pruning) = &self.pruning else { return };
         let opened = pruning.blocks(&records, joins.then_some(&self.times(&[]).1));
-        if !snapshot.scanned.claimed.is_empty() {
-            let claimed_from = snapshot
+        if !snapshot.scanned.joined_by_leader.is_empty() {
+            let joined_from = snapshot
                 .scanned
-                .claimed_from_unix_nanos
+                .joined_from_unix_nanos
                 .saturating_sub(JOINED_WITHIN_NANOS);
             let later = self.inside[next_batch(&self.inside).len()..].iter().rev();
-            self.unclaimed = later
-                .take_while(|record| record.max_unix_nanos < claimed_from)
+            self.without_leader_joins = later
+                .take_while(|record| record.max_unix_nanos < joined_from)
                 .map(|record| record.id)
                 .collect();
         }
@@ -398,14 +399,18 @@ impl<'a> ScanPlanner<'a> {
             return self.inside[self.taken..self.batch_end].to_vec();
         }
         let mut records = next_batch(self.inside.get(self.taken..).unwrap_or_default());
-        if self.stages == 0 || records.first().is_some_and(|first| !self.unclaimed.contains(&first.id)) {
-            records.retain(|record| !self.unclaimed.contains(&record.id));
+        if self.stages == 0
+            || records
+                .first()
+                .is_some_and(|first| !self.without_leader_joins.contains(&first.id))
+        {
+            records.retain(|record| !self.without_leader_joins.contains(&record.id));
         }
         self.batch_end = self.taken + records.len();
         // A leader has not looked in later batches that lie more than an hour before the other parts of its traces.
         let leaders = &self.snapshot.scanned;
-        let claimed_from = leaders.claimed_from_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS);
-        self.claims_hold = self.stages == 0 || records.iter().any(|record| record.max_unix_nanos >= claimed_from);
+        let joined_from = leaders.joined_from_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS);
+        self.leader_joins_hold = self.stages == 0 || records.iter().any(|record| record.max_unix_nanos >= joined_from);
         records
     }
 
@@ -505,7 +510,7 @@ impl<'a> ScanPlanner<'a> {
         }
         let split = SplitSet {
             listed: shared_traces::listed(caches, &records, &self.long),
-            claimed: self.claimed(),
+            joined_by_leader: self.joined_by_leader(),
             tail,
             tail_by_block,
             unlisted,
@@ -516,9 +521,9 @@ impl<'a> ScanPlanner<'a> {
     }
 
     /// The traces that leaders have evaluated together with their spans in the blocks of this batch.
-    fn claimed(&self) -> Arc<HashSet<TraceId>> {
-        match self.claims_hold {
-            true => Arc::clone(&self.snapshot.scanned.claimed),
+    fn joined_by_leader(&self) -> Arc<HashSet<TraceId>> {
+        match self.leader_joins_hold {
+            true => Arc::clone(&self.snapshot.scanned.joined_by_leader),
             false => Arc::default(),
         }
     }
@@ -583,7 +588,7 @@ fn next_batch(rest: &[Arc<BlockRecord>]) -> Vec<Arc<BlockRecord>> {
     fit.map(Arc::clone).collect()
 }
 
-/// The blocks in which a leader's claims hold, however old they are.
+/// The blocks in which a leader's joins hold, however old they are.
 pub(crate) fn first_batch(snapshot: &Snapshot, window: TimeRange) -> Vec<Arc<BlockRecord>> {
     next_batch(&newest_first(snapshot, window))
 }

@@ -23,7 +23,7 @@ pub(crate) struct SplitSet {
     /// The split traces that the blocks' catalog records list.
     pub(crate) listed: Arc<HashSet<TraceId>>,
     /// Traces that the leaders of their shards have evaluated whole. They count as split and are never joined.
-    pub(crate) claimed: Arc<HashSet<TraceId>>,
+    pub(crate) joined_by_leader: Arc<HashSet<TraceId>>,
     /// Split traces among live and spooled spans.
     pub(crate) tail: HashSet<TraceId>,
     /// Per block: the tail traces that it may also hold.
@@ -36,7 +36,7 @@ pub(crate) struct SplitSet {
     pub(crate) isolated: HashSet<BlockId>,
     /// By clustered block: the row groups that may hold any of `sorted`.
     pub(crate) groups: Arc<Mutex<HashMap<BlockId, HashSet<usize>>>>,
-    /// `claimed` and `tail` together, ascending.
+    /// `joined_by_leader` and `tail` together, ascending.
     pub(crate) sorted: OnceLock<Vec<TraceId>>,
     /// `listed`, ascending.
     pub(crate) sorted_listed: OnceLock<Vec<TraceId>>,
@@ -51,12 +51,12 @@ impl SplitSet {
         let others = || block.and_then(|block| self.unlisted.get(&block));
         self.listed.contains(trace)
             || self.tail.contains(trace)
-            || self.claimed.contains(trace)
+            || self.joined_by_leader.contains(trace)
             || others().is_some_and(|others| others.iter().any(|other| other.may_hold(trace)))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.listed.is_empty() && self.tail.is_empty() && self.claimed.is_empty() && self.unlisted.is_empty()
+        self.listed.is_empty() && self.tail.is_empty() && self.joined_by_leader.is_empty() && self.unlisted.is_empty()
     }
 
     /// A set of exactly these traces, in any block.
@@ -77,7 +77,7 @@ impl SplitSet {
         let scanned = || blocks.iter().filter_map(|block| self.scanned.get(block));
         let is_there = |trace: &&TraceId| scanned().any(|block| block.may_hold(trace));
         let of_tails = blocks.iter().filter_map(|block| self.tail_by_block.get(block));
-        let traces = self.listed.iter().chain(&*self.claimed).filter(is_there);
+        let traces = self.listed.iter().chain(&*self.joined_by_leader).filter(is_there);
         let traces = traces.chain(of_tails.flatten());
         let traces: Vec<TraceId> = traces.copied().take(SENT_TRACES_MAX + 1).collect();
         (traces.len() <= SENT_TRACES_MAX).then_some(traces)
@@ -87,7 +87,7 @@ impl SplitSet {
     pub(crate) fn may_be_in(&self, block: &OpenBlock, id: Option<BlockId>, group: usize) -> bool {
         let sorted = self
             .sorted
-            .get_or_init(|| ascending(self.claimed.iter().chain(&self.tail)));
+            .get_or_init(|| ascending(self.joined_by_leader.iter().chain(&self.tail)));
         match id {
             Some(id) if self.isolated.contains(&id) => false,
             Some(id) if self.unlisted.contains_key(&id) => true,

@@ -13,7 +13,7 @@ use model::times::JOINED_WITHIN_NANOS;
 use model::weight::{Rates, TRACE_RATE_KEYS};
 use query::source::TimeRange;
 use shard::read::blocks::OpenBlock;
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use crate::caches::shared_traces::sharing_pairs;
 use crate::context::QueryContext;
@@ -34,7 +34,7 @@ impl Key for HasRatesKey {
         0
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.0)
     }
 }

@@ -37,7 +37,7 @@ use crate::context::QueryContext;
 use crate::distributed::remote_plan::RemotePlan;
 use crate::distributed::scanner_pool::{PoolUse, TURNS};
 use crate::error::Result;
-use crate::execute::driver::{Assignment, Driver, Served};
+use crate::execute::driver::{Assignment, Driver, RemoteResult};
 use crate::execute::operator::{ChunkOutcome, JoinOrder, ScanOperator, Site};
 use crate::piece::Piece;
 use crate::plan::job::{Job, JoinedPlaces};
@@ -137,7 +137,7 @@ pub(crate) async fn serve(
     spans: (Option<TraceSelector>, TimeRange),
     assignment: Assignment,
     context: &QueryContext,
-) -> Result<Served<Vec<u8>>> {
+) -> Result<RemoteResult<Vec<u8>>> {
     let mut driver = Driver::new(snapshot, context, Export::new(snapshot, spans));
     let split = driver.serve(assignment).await?;
     let export = &driver.operator;

@@ -11,7 +11,7 @@ use model::{BlockId, TraceId};
 use query::answer::Place;
 use query::budget::Budget;
 use query::codec::{WithComparisons, decode};
-use query::metrics::{Accumulator, Elsewhere, MetricsPartial, MetricsPlan, metrics_chunk_at};
+use query::metrics::{Accumulator, MetricsPartial, MetricsPlan, SplitTraceTest, metrics_chunk_at};
 use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
@@ -20,7 +20,7 @@ use crate::distributed::remote_scan::LISTED_SPANS_MAX;
 use crate::error::Result;
 use crate::execute::block_aggregates::{Aggregates, BlockAggregates};
 use crate::execute::copies::CopyFinder;
-use crate::execute::driver::{Assignment, Driver, Served};
+use crate::execute::driver::{Assignment, Driver, RemoteResult};
 use crate::execute::exemplars;
 use crate::execute::operator::{ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::piece::Piece;
@@ -77,7 +77,7 @@ pub async fn measure(
             let copies = CopyFinder::new(snapshot, window, context);
             let mut traces = copies.of_tails(&mut stats).await?;
             traces.extend(copies.of_blocks(plan.collects(), &mut stats).await?);
-            traces.retain(|trace| !snapshot.scanned.claimed.contains(trace));
+            traces.retain(|trace| !snapshot.scanned.joined_by_leader.contains(trace));
             SplitTraceHandling::JoinOnly(Arc::new(traces))
         }
     };
@@ -188,7 +188,7 @@ pub(crate) async fn serve(
     plan: &Arc<MetricsPlan>,
     assignment: Assignment,
     context: &QueryContext,
-) -> Result<Served<WithComparisons>> {
+) -> Result<RemoteResult<WithComparisons>> {
     let mut driver = Driver::new(snapshot, context, MetricsScan::new(plan, context));
     let split = driver.serve(assignment).await?;
     let MetricsAnswer { partial, stats, .. } = answer(driver, snapshot, context).await?;
@@ -282,7 +282,7 @@ impl ScanOperator for MetricsScan {
     }
 
     fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
-        let elsewhere = Elsewhere {
+        let elsewhere = SplitTraceTest {
             is_split: &|trace| site.is_split(trace),
             // Never called: split traces are joined.
             are_first: &|_| Vec::new(),

@@ -18,7 +18,7 @@ mod sum_key;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use counts::{Breakdown, Counts, Peer, Plan, Scanning, Service, Sum, Table};
+use counts::{Breakdown, Counts, Peer, Plan, ScanPolicy, Service, Sum, Table};
 use query::budget::Budget;
 use query::counting::{CountsPlan, window};
 use query::reason::{Code, Reason};
@@ -48,9 +48,9 @@ const EXACT_BLOCKS_MAX: usize = 32;
 /// Whether the blocks are few enough to be scanned for steps that are no whole minutes ([`Plan::exact`]), and have all their spans.
 pub fn may_be_exact(stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
     match plan.scanning {
-        Scanning::Usual => has_at_most(EXACT_SPANS_MAX, stored, plan),
-        Scanning::Sparing => has_few_spans(stored, plan),
-        Scanning::Least => false,
+        ScanPolicy::Usual => has_at_most(EXACT_SPANS_MAX, stored, plan),
+        ScanPolicy::Sparing => has_few_spans(stored, plan),
+        ScanPolicy::Least => false,
     }
 }
 

@@ -44,7 +44,7 @@ use crate::context::QueryContext;
 use crate::distributed::remote_plan::RemotePlan;
 use crate::distributed::remote_scan::LISTED_SPANS_MAX;
 use crate::error::{Result, is_unreadable};
-use crate::execute::driver::{Assignment, Driver, Served};
+use crate::execute::driver::{Assignment, Driver, RemoteResult};
 use crate::execute::operator::{ChunkOutcome, JoinOrder, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::piece::Piece;
 use crate::plan::job::Job;
@@ -210,7 +210,7 @@ pub(crate) async fn serve(
     (plan, floor): (&SearchPlan, Option<Place>),
     assignment: Assignment,
     context: &QueryContext,
-) -> Result<Served<Vec<TraceMatch>>> {
+) -> Result<RemoteResult<Vec<TraceMatch>>> {
     let mut driver = Driver::new(snapshot, context, Search::new(plan, context, floor, None));
     let split = driver.serve(assignment).await?;
     let SearchAnswer { traces, stats } = answer(driver);

@@ -195,12 +195,12 @@ pub async fn select<'a>(
     };
     driver.run_planned(is_wanted).await?;
     split.sort_unstable();
-    let claimed: Vec<TraceId> = split
+    let joined_by_leader: Vec<TraceId> = split
         .iter()
         .copied()
-        .filter(|trace| snapshot.scanned.claimed.contains(trace))
+        .filter(|trace| snapshot.scanned.joined_by_leader.contains(trace))
         .collect();
-    driver.operator.selection.lock().add(verdicts.of(&claimed));
+    driver.operator.selection.lock().add(verdicts.of(&joined_by_leader));
     Ok(SelectionScan::finish(driver, split))
 }
 
@@ -219,7 +219,7 @@ pub async fn judge(
     let (mut driver, _) = SelectionScan::begin(snapshot, rules, context).await?;
     driver.stats.note_unavailable(snapshot.missing.iter().cloned());
     let split = traces
-        .extract_if(.., |trace| snapshot.scanned.claimed.contains(trace))
+        .extract_if(.., |trace| snapshot.scanned.joined_by_leader.contains(trace))
         .collect();
     let (always, mut missing) = ((TimeRange::ALWAYS, 0), Vec::new());
     let spooled = tail_jobs(snapshot, &context.blocks, always, &mut Vec::new(), &mut missing).await;

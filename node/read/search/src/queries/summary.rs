@@ -29,7 +29,7 @@ use query::metrics::summary::SummaryPipeline;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 use query::reason::Code;
 use shard::indexes::rollups::{Need, Source};
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 use summaries::{Binning, DayKey, DaySum, Decoder, Flaws};
 
 pub(crate) use self::corrected::of_tails as corrections_of_tails;
@@ -214,7 +214,7 @@ impl Key for DaySumKey {
         self.0.pipeline.len() + size_of::<DaySum>() + sum.heap_bytes()
     }
 
-    fn is_current(&self, sum: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, sum: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         sum.blocks.keys().all(|id| stored.has_block(*id))
     }
 }

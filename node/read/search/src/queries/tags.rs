@@ -12,7 +12,7 @@ use query::tags::{TagFilter, TagNames, TagValues, collect_tag_names, collect_tag
 use crate::context::QueryContext;
 use crate::distributed::remote_plan::{RemotePlan, TagLookup};
 use crate::error::Result;
-use crate::execute::scan::{ScanObserver, Scanned, scan_for};
+use crate::execute::scan::{ScanObserver, ScanResult, scan_for};
 use crate::snapshot::Snapshot;
 
 /// The attribute names in `scopes` of the spans of `lookup`. Errors: as [`crate::execute::scan::scan`].
@@ -23,7 +23,7 @@ pub async fn names(
     scopes: &[Scope],
     context: &QueryContext,
     observer: Option<ScanObserver<TagNames>>,
-) -> Result<Scanned<TagNames>> {
+) -> Result<ScanResult<TagNames>> {
     let wanted = Arc::new(lookup.compile()?);
     let remote = RemotePlan::TagNames(lookup.clone(), scopes.to_vec());
     let chunks = (lookup.window, wanted.sought(), Some(remote));
@@ -38,7 +38,7 @@ pub async fn values(
     field: &Field,
     context: &QueryContext,
     observer: Option<ScanObserver<TagValues>>,
-) -> Result<Scanned<TagValues>> {
+) -> Result<ScanResult<TagValues>> {
     let wanted = Arc::new(lookup.compile()?);
     let remote = RemotePlan::TagValues(lookup.clone(), field.clone());
     let chunks = (lookup.window, wanted.sought(), Some(remote));

@@ -238,7 +238,7 @@ impl Collector {
             return self.finish(trace, whole);
         }
         let bytes = whole.spans.heap_bytes();
-        if !whole.is_cut && self.waiting_held.bytes() + bytes <= memory_part(budget) {
+        if !whole.is_truncated && self.waiting_held.bytes() + bytes <= memory_part(budget) {
             self.waiting_held.grow(bytes)?;
             self.waiting.insert(trace, whole);
             self.unread.insert(trace, unread);
@@ -250,7 +250,7 @@ impl Collector {
         for live in self.snapshot.chunks() {
             live.read(|table| copy_live(table, &[trace], &mut whole, self.bytes_max))?;
         }
-        if !whole.is_cut && !whole.spans.is_empty() {
+        if !whole.is_truncated && !whole.spans.is_empty() {
             whole.fold();
             self.finished_held.grow(whole.spans.heap_bytes())?;
             self.finished.push_back((trace, whole));

@@ -43,7 +43,7 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
     let split_handling = split_handling(&snapshot, plan, context, &mut result.stats).await?;
     if let Some(mut traces) = plan.only_traces() {
         traces.retain(|trace| snapshot.is_in_ranges(trace));
-        result.claimed = traces;
+        result.joined_by_leader = traces;
     } else if let Some(window) = joined_window(&snapshot, plan, &split_handling, context) {
         let only = match &split_handling {
             SplitTraceHandling::JoinOnly(traces) => Some(&**traces),
@@ -64,9 +64,9 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
         };
         let shared = shared_with_blocks(&snapshot, window, (only, &long), context, &mut missing).await;
         report(missing, &mut result.stats);
-        result.claimed.clone_from(&shared.traces);
+        result.joined_by_leader.clone_from(&shared.traces);
         let starts = shared.blocks.iter().map(|record| record.min_unix_nanos);
-        result.claimed_from_unix_nanos = starts.min().unwrap_or(u64::MAX);
+        result.joined_from_unix_nanos = starts.min().unwrap_or(u64::MAX);
         snapshot.view = Arc::new(snapshot.view.only_with_indexes(&shared.blocks));
         snapshot.only_in_blocks = Some(shared.traces.into());
     } else {
@@ -74,10 +74,17 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
     }
     for table in snapshot.tails.iter_mut().flat_map(|(_, tail)| &mut tail.chunks) {
         *table = table
-            .grown_by(SeededBug::ClaimsBeforeLaterSpans)
-            .grown_by(SeededBug::JoinsUnclaimed);
+            .grown_by(SeededBug::ChoosesJoinsBeforeLaterSpans)
+            .grown_by(SeededBug::JoinsUnreported);
     }
-    let (found, stats) = evaluate(&Arc::new(snapshot), plan, &result.claimed, split_handling, context).await?;
+    let (found, stats) = evaluate(
+        &Arc::new(snapshot),
+        plan,
+        &result.joined_by_leader,
+        split_handling,
+        context,
+    )
+    .await?;
     result.found = found.into();
     // The coordinating node counts the blocks.
     result.stats.add(ScanStats {
@@ -168,7 +175,7 @@ fn joined_window(
 async fn evaluate(
     snapshot: &Arc<Snapshot>,
     plan: &RemotePlan,
-    claimed: &[TraceId],
+    joined_by_leader: &[TraceId],
     split_handling: SplitTraceHandling,
     context: &QueryContext,
 ) -> Result<(Vec<u8>, ScanStats)> {
@@ -179,12 +186,12 @@ async fn evaluate(
             (context.encode(tenant, answer.traces).await?, answer.stats)
         }
         RemotePlan::Lookup(plan, _) => {
-            let answer = search::look_up(snapshot, plan, claimed, context).await?;
+            let answer = search::look_up(snapshot, plan, joined_by_leader, context).await?;
             (context.encode(tenant, answer.traces).await?, answer.stats)
         }
         RemotePlan::Metrics(plan) | RemotePlan::LiveMetrics(plan) => {
             let answer = match plan.only_traces() {
-                Some(_) => metrics_query::look_up(snapshot, plan, claimed, context).await?,
+                Some(_) => metrics_query::look_up(snapshot, plan, joined_by_leader, context).await?,
                 None => {
                     metrics_query::scan_window(snapshot, plan, split_handling, ScanStats::default(), context, None)
                         .await?

@@ -91,12 +91,12 @@ async fn a_search_without_a_hit_reads_only_the_columns_of_its_filter() {
     assert_eq!(answer.stats.inspected.traces, SPANS / 20);
 }
 
-/// The index has the range of an attribute's column, but not of its values in the tail.
+/// The index has the range of an attribute's column, but not of its values in the overflow.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_number_in_the_tail_is_found_outside_the_range_of_its_column() {
+async fn a_number_in_the_overflow_is_found_outside_the_range_of_its_column() {
     let mut fixture = Fixture::new();
     let mut spans: Vec<Span> = (0..400).map(random_span).collect();
-    // A repeated key is stored in the tail.
+    // A repeated key is stored in the overflow.
     spans[7].attributes.push(number("code", 900));
     fixture.send(&spans);
     let live = fixture.find("{ span.code > 800 }").await;

@@ -392,9 +392,9 @@ fn stored_bytes(fixture: &Fixture) -> u64 {
     fixture.catalog.view().objects().map(|object| object.bytes).sum()
 }
 
-/// Hundreds of rare attributes are stored together in the tail; compare() needs all of them and reads the tail once.
+/// Hundreds of rare attributes are stored together in the overflow; compare() needs all of them and reads the overflow once.
 #[tokio::test(flavor = "multi_thread")]
-async fn tail_attributes_are_read_in_one_pass() {
+async fn overflow_attributes_are_read_in_one_pass() {
     let store = Arc::new(CountingStore::default());
     let mut fixture = Fixture::over(Arc::clone(&store) as _);
     let spans: Vec<_> = (0..200u8)

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use model::{LogIndex, ManualClock, TenantId};
 use shard::live::head::HeadChunk;
 use shard::live::shard_state::{CutOutcome, Shard, ShardOptions};
-use shard::live::span_counter::{SpanCounter, Uncounted};
+use shard::live::span_counter::{RowsToCount, SpanCounter};
 
 use crate::fixture::{NOW, append_command, group, ids, span};
 
@@ -23,8 +23,8 @@ impl SpanCounter for TestCounter {
         !self.is_off.load(Ordering::Relaxed)
     }
 
-    fn count(&self, _: &TenantId, chunk: &HeadChunk, uncounted: &[Uncounted]) {
-        for Uncounted { rows, .. } in uncounted {
+    fn count(&self, _: &TenantId, chunk: &HeadChunk, uncounted: &[RowsToCount]) {
+        for RowsToCount { rows, .. } in uncounted {
             assert!(rows.end as usize <= chunk.table().len());
             self.spans.fetch_add(rows.end - rows.start, Ordering::Relaxed);
         }

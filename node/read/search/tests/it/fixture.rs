@@ -38,7 +38,7 @@ use shard::indexes::trace_index::Indexer;
 use shard::indexes::word_index::WordIndexer;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
 use shard::live::command::ShardCommand;
-use shard::live::shard_state::{Appended, Shard, ShardOptions};
+use shard::live::shard_state::{AppendResult, Shard, ShardOptions};
 use shard::read::blocks::Blocks;
 use shard::read::column_cache::ColumnCache;
 use shard::store::Store;
@@ -196,12 +196,12 @@ impl Fixture {
     }
 
     /// Applies one request to the shard.
-    pub(crate) fn send(&mut self, spans: &[Span]) -> Appended {
+    pub(crate) fn send(&mut self, spans: &[Span]) -> AppendResult {
         self.send_body(&request(spans))
     }
 
     /// Like [`Fixture::send`], for an encoded request.
-    pub(crate) fn send_body(&mut self, body: &[u8]) -> Appended {
+    pub(crate) fn send_body(&mut self, body: &[u8]) -> AppendResult {
         let command = append_body(&self.tenant, body, NOW);
         self.log.push(command.clone());
         self.shard
@@ -317,8 +317,10 @@ impl Fixture {
     /// Runs the next merge; false if there is none.
     pub(crate) async fn merge(&self) -> bool {
         let compactor = self.compactor();
-        let Some(claim) = compactor.next() else { return false };
-        compactor.merge(claim, compactor.merger()).await.unwrap();
+        let Some(reservation) = compactor.next() else {
+            return false;
+        };
+        compactor.merge(reservation, compactor.merger()).await.unwrap();
         true
     }
 
@@ -384,8 +386,8 @@ impl Fixture {
             if !planner.has_planned() {
                 return jobs;
             }
-            while let Some(claim) = planner.next_planned() {
-                claim.run(self).await.unwrap();
+            while let Some(reservation) = planner.next_planned() {
+                reservation.run(self).await.unwrap();
                 jobs += 1;
             }
         }
@@ -395,8 +397,8 @@ impl Fixture {
     pub(crate) async fn run_word_jobs(&self) {
         let words = WordIndexer::new(self.indexer());
         words.plan().await.unwrap();
-        while let Some(claim) = words.next_planned() {
-            words.index(claim, self).await.unwrap();
+        while let Some(reservation) = words.next_planned() {
+            words.index(reservation, self).await.unwrap();
         }
     }
 
@@ -474,8 +476,8 @@ impl Fixture {
         let planner = shard::indexes::long_traces::LongTracePlanner::new(self.indexer());
         planner.discard_damaged().await.unwrap();
         planner.plan();
-        while let Some(claim) = planner.next_planned() {
-            claim.run(self).await.unwrap();
+        while let Some(reservation) = planner.next_planned() {
+            reservation.run(self).await.unwrap();
         }
     }
 

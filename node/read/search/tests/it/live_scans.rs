@@ -17,7 +17,7 @@ use query::tags::{TagNames, TagValues};
 use query::{SearchPlan, SearchRequest, TraceSelector};
 use search::context::QueryContext;
 use search::distributed::live_scan::{LiveScanResponse, ScannedTails};
-use search::distributed::remote_plan::{Hidden, RemotePlan, TagLookup};
+use search::distributed::remote_plan::{HiddenTraceList, RemotePlan, TagLookup};
 use search::distributed::scan_request::{ScanQuery, ScanRequest, Tails};
 use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
@@ -146,7 +146,7 @@ impl Cluster {
                 view: None,
                 tenant: self.fixture.tenant.clone(),
                 limits: Limits::default(),
-                hidden: Hidden::of(&self.fixture.hidden, &[], |_| true),
+                hidden: HiddenTraceList::of(&self.fixture.hidden, &[], |_| true),
                 plan: plan.clone(),
             };
             let group = leader.flusher.shard.group();
@@ -283,7 +283,7 @@ impl Cluster {
                 let scanned = search::queries::tags::values(snapshot, &lookup, &field, context, None).await;
                 let mut values = TagValues::new(3);
                 scanned.unwrap().parts.into_iter().for_each(|part| values.merge(part));
-                (values.is_cut(), values.into_list())
+                (values.is_truncated(), values.into_list())
             },
         )
         .await;

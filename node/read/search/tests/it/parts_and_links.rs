@@ -7,7 +7,7 @@ use model::Value;
 use proptest::prelude::*;
 use query::answer::TraceMatch;
 use query::budget::Budget;
-use query::links::{Bounds, Resolved, resolve};
+use query::links::{Bounds, ResolvedLinks, resolve};
 use query::metrics::{Intervals, MetricsPlan};
 use query::source::TimeRange;
 use query::value::Static;
@@ -154,7 +154,7 @@ fn any_case_in_parts() -> impl Strategy<Value = (Case, Vec<Span>)> {
     })
 }
 
-async fn follow(fixture: &Fixture, text: &str, window: TimeRange, bounds: Bounds) -> Resolved {
+async fn follow(fixture: &Fixture, text: &str, window: TimeRange, bounds: Bounds) -> ResolvedLinks {
     let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
     let scan = |plan: Arc<MetricsPlan>| {
         // Other nodes receive the plan encoded.
@@ -180,7 +180,7 @@ async fn found(
     request: SearchRequest,
     bounds: Bounds,
 ) -> (Vec<TraceMatch>, Vec<String>) {
-    let Resolved { links, notes, .. } = follow(fixture, text, request.window, bounds).await;
+    let ResolvedLinks { links, notes, .. } = follow(fixture, text, request.window, bounds).await;
     let plan = SearchPlan::new(&query::parse(text).unwrap(), request)
         .unwrap()
         .with_links(links);

@@ -262,7 +262,10 @@ async fn tag_names(fixture: &Fixture, names_max: usize) -> ((Vec<String>, Vec<St
     let mut names = TagNames::new(names_max);
     scanned.parts.into_iter().for_each(|part| names.merge(part));
     let of = |scope| names.names(scope).map(str::to_owned).collect();
-    ((of(Scope::Span), of(Scope::Event), names.is_cut()), scanned.stats.reads)
+    (
+        (of(Scope::Span), of(Scope::Event), names.is_truncated()),
+        scanned.stats.reads,
+    )
 }
 
 /// Uses more names than a block's catalogue lists, than a live table has columns, and than a response holds.

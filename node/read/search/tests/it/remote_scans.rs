@@ -13,7 +13,7 @@ use query::budget::Budget;
 use query::metrics::Intervals;
 use query::source::TimeRange;
 use search::context::QueryContext;
-use search::distributed::remote_plan::{Hidden, RemotePlan};
+use search::distributed::remote_plan::{HiddenTraceList, RemotePlan};
 use search::distributed::remote_scan::RemoteScanners;
 use search::distributed::scan_request::{RowGroups, ScanQuery, ScanRequest};
 use shard::cataloging::catalog_client::{CatalogClient as _, LocalCatalog};
@@ -56,7 +56,7 @@ impl RemoteScanners for FakePeers {
                 panic!("not a scan of row groups")
             };
             assert!(!source.groups.is_empty());
-            let Hidden::Listed(hidden) = query.hidden.clone() else {
+            let HiddenTraceList::Listed(hidden) = query.hidden.clone() else {
                 return None;
             };
             let response = search::workers::remote_worker::run((query, source), view, hidden.into(), &context).await;
@@ -265,7 +265,7 @@ pub(crate) fn of_each_kind(fixture: &Fixture) -> [(ScanQuery, RowGroups); 2] {
         tenant: fixture.tenant.clone(),
         plan,
         limits: Default::default(),
-        hidden: Hidden::NONE,
+        hidden: HiddenTraceList::NONE,
     };
     plans.map(|plan| (query(plan), source.clone()))
 }

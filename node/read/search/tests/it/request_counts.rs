@@ -9,8 +9,8 @@ mod splits;
 
 use std::sync::Arc;
 
-use classifier::{Classifier, Entry, Extent, NO_PARENT, Role, Source, Verdict};
-use counts::{Breakdown, Counts, Key, MINUTE_NANOS, Peer, Plan, Service, Table, Tally};
+use classifier::{Classifier, Entry, Extent, NO_PARENT, Role, Source, SpanClassification};
+use counts::{Breakdown, Counts, Key, MINUTE_NANOS, Peer, Plan, Service, SpanTally, Table};
 use model::ValueRef;
 use model::weight::ONE;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
@@ -115,7 +115,7 @@ fn plan(step_minutes: u32) -> Plan {
 }
 
 /// The verdicts on the spans as they were sent, without any storage. The classifier has tests of its own.
-fn classified<'a>(spans: &[&'a Sent], classifier: &mut Classifier) -> Vec<(&'a Sent, Verdict)> {
+fn classified<'a>(spans: &[&'a Sent], classifier: &mut Classifier) -> Vec<(&'a Sent, SpanClassification)> {
     let is_child = |span: &Sent, parent: &Sent| (span.trace, span.parent) == (parent.trace, parent.id);
     let mut latest_first = spans.to_vec();
     latest_first.sort_by_key(|span| std::cmp::Reverse(span.start()));
@@ -183,7 +183,7 @@ fn naive(spans: &[Sent], step_minutes: u32, has_view: bool) -> Counts {
         .filter(|(span, _)| !span.is_running)
     {
         let mut add = |breakdown: Breakdown, key, has_failed| {
-            let tally = Tally::of(span.nanos, has_failed, if span.trace == 1 { 4 * ONE } else { ONE });
+            let tally = SpanTally::of(span.nanos, has_failed, if span.trace == 1 { 4 * ONE } else { ONE });
             cells[breakdown as usize].push((key, span.minute / step_minutes, tally));
         };
         let text = |number| Arc::clone(classifier.text(number));
@@ -334,7 +334,7 @@ async fn count(fixture: &Fixture, plan: Plan) -> (Counts, ScanStats) {
         .unwrap()
 }
 
-fn listed(counts: &Counts) -> Vec<(&Key, Vec<(u32, Tally)>)> {
+fn listed(counts: &Counts) -> Vec<(&Key, Vec<(u32, SpanTally)>)> {
     counts
         .tables
         .iter()
@@ -385,7 +385,7 @@ pub(crate) async fn rewrite(fixture: &Fixture, rewrite: Rewrite) {
     for record in fixture.snapshot().await.blocks() {
         let output = compactor.merger().rewrite(record.id, rewrite.clone()).await.unwrap();
         compactor
-            .commit_rewrite(compactor.claim(record.id).unwrap(), output)
+            .commit_rewrite(compactor.reserve(record.id).unwrap(), output)
             .await
             .unwrap();
     }

@@ -17,7 +17,7 @@ use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use query::source::TimeRange;
 use query::tags::TagValues;
 use search::context::QueryContext;
-use search::distributed::remote_plan::{Hidden, TagLookup};
+use search::distributed::remote_plan::{HiddenTraceList, TagLookup};
 use search::distributed::remote_scan::RemoteScanners;
 use search::distributed::scan_request::ScanRequest;
 use search::distributed::scanner_pool::{Order, PoolRules, PoolUse, Scanner, ScannerPool};
@@ -136,7 +136,7 @@ async fn scan(order: Order, context: QueryContext, row_groups: Arc<AtomicU64>) -
     let Ok(ScanRequest::RowGroups(query, source)) = ScanRequest::decode(&order.scan) else {
         panic!("not a scan of row groups")
     };
-    let Hidden::Listed(hidden) = query.hidden.clone() else {
+    let HiddenTraceList::Listed(hidden) = query.hidden.clone() else {
         panic!("a scanner cannot find the hidden traces")
     };
     let view = Arc::clone(Catalog::decode(&order.blocks).unwrap().view());

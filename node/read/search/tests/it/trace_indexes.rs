@@ -328,7 +328,7 @@ async fn a_missing_or_damaged_index_loses_no_spans_and_is_rebuilt() {
         let view = fixture.view();
         let again = view.trace_indexes_of(&tenant("a")).next().unwrap();
         assert_ne!(again.object.id, index.object.id);
-        assert_eq!((view.trace_index_count(), again.blocks), (1, 101));
+        assert_eq!((view.trace_index_count(), again.blocks()), (1, 101));
     }
 }
 

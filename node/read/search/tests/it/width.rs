@@ -128,7 +128,7 @@ async fn two_thousand_services_with_their_pods_and_keys_are_counted_and_compared
             let (found, _) = fixture
                 .measure(&format!("{{ }} | rate() by (resource.{key})"), minute)
                 .await;
-            assert_eq!((found.series.len(), found.is_cut), (count, false));
+            assert_eq!((found.series.len(), found.is_truncated), (count, false));
         }
         let query = "{ } | compare({ status = error })";
         let (plan, mut partial) = (

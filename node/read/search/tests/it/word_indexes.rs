@@ -13,7 +13,7 @@ use query::metrics::Intervals;
 use query::source::TimeRange;
 use query::view::View;
 use shard::cataloging::catalog_client::CatalogClient as _;
-use shard::indexes::word_index::{Existing, Planned, plan, without_deferred};
+use shard::indexes::word_index::{ExistingWordIndex, WordIndexJob, plan, without_deferred};
 
 use crate::against_naive::{Case, any_case, ingest, run_cases};
 use crate::fixture::{Fixture, NOW, SECOND, span, text, trace_id};
@@ -43,7 +43,7 @@ fn plant(span: &mut Span, (id, place, form): (i64, u8, u8)) {
         (4, Some(event), _) => event.name = id.to_string(),
         (5, Some(event), _) => event.attributes.push(pair),
         (6, _, Some(link)) => link.attributes.push(pair),
-        // Messages of models lie in the tail.
+        // Messages of models lie in the overflow.
         (7, ..) => span.attributes.push(("gen_ai.input.messages".to_owned(), pair.1)),
         (8, ..) => span.attributes.push(("user.id".to_owned(), pair.1)),
         (9, ..) => span.attributes.insert(0, pair),
@@ -267,7 +267,7 @@ async fn a_missing_or_damaged_index_loses_no_match_and_is_replaced() {
         assert_eq!(fixture.find(&query::whole_word_search("t3s3n3")).await.len(), 1);
         fixture.run_word_jobs().await;
         assert!(
-            index_of(&fixture).object.id != object.id && index_of(&fixture).blocks == 20,
+            index_of(&fixture).object.id != object.id && index_of(&fixture).blocks() == 20,
             "{damage}"
         );
     }
@@ -307,10 +307,10 @@ fn picked(records: &[&BlockRecord]) -> Vec<Vec<BlockId>> {
         };
         let existing = indexes.iter().map(|(object, blocks)| {
             let bytes = 2 * record.spans * blocks.len() as u64;
-            Existing::new(*object, bytes, &Vec::from_iter(blocks.iter().map(covered)), |_| true)
+            ExistingWordIndex::new(*object, bytes, &Vec::from_iter(blocks.iter().map(covered)), |_| true)
         });
         for job in plan(vec![record], existing.collect(), NOW) {
-            let Planned::Write { old, mut blocks } = job else {
+            let WordIndexJob::Write { old, mut blocks } = job else {
                 panic!("{job:?}")
             };
             blocks.extend(
@@ -371,7 +371,7 @@ async fn an_id_among_ten_billion_spans_takes_under_200_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_of_every_type_are_found_in_the_tail_and_in_columns() {
+async fn values_of_every_type_are_found_in_the_overflow_and_in_columns() {
     use opentelemetry_proto::tonic::common::v1::KeyValue;
     use prost::Message as _;
     let values = [
@@ -465,7 +465,7 @@ async fn short_values_and_filters_of_tags_cost_one_row_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clustered_tail_is_searched_merged_and_indexed() {
+async fn a_clustered_overflow_is_searched_merged_and_indexed() {
     let mut fixture = Fixture::new();
     for traces in [0..40u8, 40..80] {
         for trace in traces {

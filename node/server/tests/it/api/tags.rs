@@ -61,7 +61,7 @@ async fn tags_by_scope() {
         server.page("/api/v2/search/tags?scope=x").await,
         (400, "invalid scope: x".into())
     );
-    server.script.tag_names.lock().is_cut = true;
+    server.script.tag_names.lock().is_truncated = true;
     assert_eq!(
         server.get("/api/search/tags", &[]).await.headers()["x-vivace-partial"],
         "there are more names than fit in `limit` and query.tag_timeout"

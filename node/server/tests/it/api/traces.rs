@@ -121,7 +121,7 @@ async fn missing_oversized_and_partial_traces_are_reported() {
 
     *server.script.trace.lock() = TraceAnswer {
         trace: trace(),
-        is_cut: true,
+        is_truncated: true,
         ..TraceAnswer::default()
     };
     assert_eq!(

@@ -97,7 +97,7 @@ async fn the_datagram_queue_is_bounded_and_drained_on_shutdown() {
     let listener = UdpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     (0..20).for_each(|_| send_datagram(listener.address(), b"x"));
     let convert = |_: &[u8], _| {
-        Ok(compat::Converted {
+        Ok(compat::ConvertedRequest {
             request: vec![0; BYTES],
             ..Default::default()
         })

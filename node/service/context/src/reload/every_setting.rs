@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::ManualClock;
 use serde_json::{Value, json};
 use settings::NodeSettings;
-use settings::policy::Emptied;
+use settings::policy::EmptyLimitNames;
 
 use crate::NodeContext;
 use crate::warnings::RESTART_NOTICE;
@@ -85,7 +85,7 @@ fn every_changed_setting_takes_effect_or_is_reported() {
         let mut candidates = values.into_iter().filter_map(|value| settings_with(&path, value));
         let written = candidates.find(|written| *written != running).expect(&name);
         let context = NodeContext::new(running, Arc::new(ManualClock::at(0)));
-        super::apply(written.clone(), Emptied::default(), &context);
+        super::apply(written.clone(), EmptyLimitNames::default(), &context);
         let is_in_effect = context.settings_in_effect() == written;
         let notice = context.notices.of(RESTART_NOTICE, 0).unwrap_or_default();
         let is_reported = notice

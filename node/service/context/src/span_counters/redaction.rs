@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use lifecycle::Hiding;
+use lifecycle::HiddenTraces;
 use model::otlp::{SpanParts, attributes, write_span};
 use model::proto::{Malformed, write_bytes};
 use model::table::read_owner;
@@ -34,7 +34,7 @@ impl Redaction {
     /// `None` if the table has no erased trace. `classifying` compiles the tenant's rules of classification into a budget.
     pub(super) fn new(
         table: &SpanTable,
-        hiding: &Hiding,
+        hiding: &HiddenTraces,
         with_hashes: impl Fn(&str) -> Option<String>,
         classifying: impl Fn() -> Budget,
     ) -> Option<Self> {

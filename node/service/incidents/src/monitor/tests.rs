@@ -66,7 +66,7 @@ impl Host for Cluster {
         tenant: &'a TenantId,
         watch: Watch,
         _: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Detected>> {
+    ) -> BoxFuture<'a, anyhow::Result<DetectionResult>> {
         self.runs.lock().push(tenant.clone());
         let message = watch.incidents().first().map_or(SECRET, |known| &known.cause.message);
         let mut found = self.is_open.map_or(json!({}), |is_open| {
@@ -88,7 +88,7 @@ impl Host for Cluster {
             is_blind: self.is_blind,
         };
         let missing = self.is_blind.then(|| "a block is lost".to_owned());
-        Box::pin(async { Ok(Detected { run, missing }) })
+        Box::pin(async { Ok(DetectionResult { run, missing }) })
     }
 
     fn services<'a>(&'a self, _: &'a TenantId, _: Duration) -> BoxFuture<'a, anyhow::Result<BTreeSet<KnownService>>> {
@@ -113,17 +113,17 @@ impl Host for Cluster {
                 }),
                 ..Default::default()
             };
-            let seen = counts::Seen {
+            let seen = counts::StartRange {
                 first_unix_nanos: time * 1_000_000_000,
                 last_unix_nanos: time * 1_000_000_000,
                 first_release: "".into(),
             };
-            let tally = counts::Tally {
+            let tally = counts::SpanTally {
                 details: Some(Box::new(counts::Details {
                     seen: Some(seen),
                     ..Default::default()
                 })),
-                ..counts::Tally::of_many(1, 0, true, model::weight::ONE)
+                ..counts::SpanTally::of_many(1, 0, true, model::weight::ONE)
             };
             (key, 0, tally)
         };

@@ -1,4 +1,4 @@
-//! Clusters the rows of a tail by their keys, and compresses them in frames.
+//! Clusters the rows of an overflow by their keys, and compresses them in frames.
 
 use std::io;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use model::otlp::{attributes, span_field};
 use model::proto::{write_sized, write_varint};
 use zstd::bulk::Compressor;
 
-use super::{PREFIX_BYTES, TAIL_BYTES_MAX, key_hash};
+use super::{OVERFLOW_BYTES_MAX, PREFIX_BYTES, key_hash};
 use crate::format::{PAGE_ROWS, WHOLE_PAGE_BYTES_MAX};
 use crate::rle;
 use crate::rows::SparseView;
@@ -18,10 +18,10 @@ const FRAME_BYTES: usize = 48 << 10;
 /// The most bytes of a stripe with several pages.
 const STRIPE_BYTES_MAX: usize = 3 << 19;
 
-/// A tail in the clustered encoding.
+/// An overflow in the clustered encoding.
 #[derive(Debug, Default)]
 pub(crate) struct Clustered {
-    /// For each row with a tail.
+    /// For each row with an overflow.
     pub ids: Vec<u32>,
     pub distinct: u32,
     /// The stored bytes of the dictionary page.
@@ -29,13 +29,13 @@ pub(crate) struct Clustered {
     pub plain_bytes: usize,
 }
 
-/// `None` if the tail should stay PLAIN: it is small, has pages that must be streamed, or would grow.
-pub(crate) fn cluster(tail: SparseView<'_>, zstd: &mut Compressor<'_>) -> io::Result<Option<Clustered>> {
-    let offsets = tail.text.offsets;
+/// `None` if the overflow should stay PLAIN: it is small, has pages that must be streamed, or would grow.
+pub(crate) fn cluster(overflow: SparseView<'_>, zstd: &mut Compressor<'_>) -> io::Result<Option<Clustered>> {
+    let offsets = overflow.text.offsets;
     let bytes_of =
         |values: &Range<usize>| (offsets[values.end] - offsets[values.start]) as usize + PREFIX_BYTES * values.len();
     let mut pages: Vec<Range<usize>> = Vec::new();
-    for rows in tail.rows.chunk_by(|one, next| one / PAGE_ROWS == next / PAGE_ROWS) {
+    for rows in overflow.rows.chunk_by(|one, next| one / PAGE_ROWS == next / PAGE_ROWS) {
         let start = pages.last().map_or(0, |page| page.end);
         pages.push(start..start + rows.len());
     }
@@ -45,7 +45,7 @@ pub(crate) fn cluster(tail: SparseView<'_>, zstd: &mut Compressor<'_>) -> io::Re
         .max_by_key(|page| bytes_of(page))
         .cloned()
         .unwrap_or_default();
-    if !(2 * FRAME_BYTES..=TAIL_BYTES_MAX).contains(&bytes) || bytes_of(&largest) > WHOLE_PAGE_BYTES_MAX as usize {
+    if !(2 * FRAME_BYTES..=OVERFLOW_BYTES_MAX).contains(&bytes) || bytes_of(&largest) > WHOLE_PAGE_BYTES_MAX as usize {
         return Ok(None);
     }
     let (mut out, mut directory) = (Clustered::default(), Vec::new());
@@ -54,7 +54,7 @@ pub(crate) fn cluster(tail: SparseView<'_>, zstd: &mut Compressor<'_>) -> io::Re
         while let Some(page) = pages.next_if(|page| bytes_of(&(stripe.start..page.end)) <= STRIPE_BYTES_MAX) {
             stripe.end = page.end;
         }
-        out.add_stripe(stripe.map(|at| tail.text.get(at)), &mut directory, zstd)?;
+        out.add_stripe(stripe.map(|at| overflow.text.get(at)), &mut directory, zstd)?;
     }
     directory.extend((directory.len() as u32).to_le_bytes());
     out.page.extend(zstd::zstd_safe::MAGIC_SKIPPABLE_START.to_le_bytes());
@@ -64,10 +64,10 @@ pub(crate) fn cluster(tail: SparseView<'_>, zstd: &mut Compressor<'_>) -> io::Re
     // The ids cost more than clustering saves if all rows have the same keys, or if values repeat only within their trace.
     let id_bytes = out.ids.len() * usize::from(rle::bit_width(out.distinct - 1)) / 8;
     let mut sample = Vec::with_capacity(bytes_of(&largest));
-    largest.for_each(|at| write_plain(tail.text.get(at), &mut sample));
+    largest.for_each(|at| write_plain(overflow.text.get(at), &mut sample));
     let unclustered = zstd.compress(&sample)?.len() * bytes / sample.len();
     // A quarter of a byte for each span of the row group is under 1 % of a block.
-    let allowance = tail.rows.last().map_or(0, |row| *row as usize / 4);
+    let allowance = overflow.rows.last().map_or(0, |row| *row as usize / 4);
     Ok((out.page.len() + id_bytes <= unclustered + allowance).then_some(out))
 }
 

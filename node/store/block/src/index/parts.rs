@@ -136,10 +136,10 @@ impl IndexParts<'_> {
             ] {
                 write_varint(&mut out, n);
             }
-            out.push(u8::from(f.tail_is_open));
-            write_varint(&mut out, f.tail_keys.len() as u64);
+            out.push(u8::from(f.overflow_is_open));
+            write_varint(&mut out, f.overflow_keys.len() as u64);
             let mut last = 0;
-            for &key in &f.tail_keys {
+            for &key in &f.overflow_keys {
                 write_varint(&mut out, u64::from(key - last));
                 last = key;
             }

@@ -15,7 +15,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes};
 use crate::format::{LONG_RANGE_WINDOW_LOG, ZSTD_LEVEL};
 use crate::index::{put_attribute, read_attribute};
 use crate::order::NONE;
-use crate::rows::{Attribute, Owners, SpanRows, Sparse, Text, TextView};
+use crate::rows::{Attribute, Owners, SpanRows, SparseColumn, Text, TextView};
 
 /// Deduplicated messages take about this many times their compressed size.
 const MESSAGE_RATIO: usize = 6;
@@ -118,7 +118,7 @@ pub(super) fn divide(spans: &SpanRows, partition_of: &dyn Fn(&TraceId) -> usize)
         events,
         links,
         extra,
-        tail,
+        overflow,
         llm_messages,
         dropped,
         attributes,
@@ -137,7 +137,7 @@ pub(super) fn divide(spans: &SpanRows, partition_of: &dyn Fn(&TraceId) -> usize)
     divider.interned(name, names.view());
     divider.dictionary(resource, owners.resources.view().len(), Piece::put);
     divider.dictionary(scope, owners.scopes.view().len(), Piece::put);
-    for column in [trace_state, status_message, events, links, extra, tail] {
+    for column in [trace_state, status_message, events, links, extra, overflow] {
         divider.rows(&column.rows);
         divider.texts(column.text.view());
     }
@@ -288,7 +288,7 @@ impl Gathered {
             events: reader.sparse()?,
             links: reader.sparse()?,
             extra: reader.sparse()?,
-            tail: reader.sparse()?,
+            overflow: reader.sparse()?,
             llm_messages: LlmMessages {
                 attributes: reader.messages(DeduplicatedBytes::push)?,
                 events: reader.messages(DeduplicatedBytes::push_events)?,
@@ -339,8 +339,8 @@ impl PieceReader<'_> {
         Some(rows)
     }
 
-    fn sparse(&mut self) -> Option<Sparse> {
-        Some(Sparse {
+    fn sparse(&mut self) -> Option<SparseColumn> {
+        Some(SparseColumn {
             rows: self.rows()?,
             text: self.texts()?,
         })

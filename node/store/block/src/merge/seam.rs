@@ -29,7 +29,7 @@ pub struct Separation {
 
 /// A result of [`merge_separating`].
 #[derive(Debug)]
-pub struct Separated<W> {
+pub struct SeparatedSeam<W> {
     pub sink: W,
     pub summary: BlockSummary,
     /// The traces of the [`Separation`] that it holds.
@@ -54,7 +54,7 @@ pub async fn merge_separating<W: Write + Send>(
     sinks: impl FnMut() -> std::io::Result<[W; 2]>,
     separation: &Separation,
     options: MergeOptions,
-) -> Result<[Separated<W>; 2]> {
+) -> Result<[SeparatedSeam<W>; 2]> {
     Merge::new(inputs, options).separating(sinks, separation).await
 }
 
@@ -64,7 +64,7 @@ impl Merge<'_> {
         mut self,
         mut sinks: impl FnMut() -> std::io::Result<[W; 2]>,
         separation: &Separation,
-    ) -> Result<[Separated<W>; 2]> {
+    ) -> Result<[SeparatedSeam<W>; 2]> {
         let inputs = self.inputs;
         let mut narrower = None;
         loop {
@@ -88,7 +88,7 @@ impl Merge<'_> {
             let mut writer = seam.writer.into_writer()?;
             writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
             let results = [(main.finish()?, seam.staying), (writer.finish()?, seam.moved)];
-            return Ok(results.map(|((sink, summary), traces)| Separated { sink, summary, traces }));
+            return Ok(results.map(|((sink, summary), traces)| SeparatedSeam { sink, summary, traces }));
         }
     }
 }

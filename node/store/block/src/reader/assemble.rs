@@ -6,7 +6,7 @@ use model::ValueType;
 use model::table::LlmMessages;
 
 use super::RowGroup;
-use crate::decode::{Decoded, Dictionary, Plain};
+use crate::decode::{DecodedRows, Dictionary, PlainValues};
 use crate::error::Result;
 use crate::rows::{Attribute, SpanRows, Text};
 use crate::schema::Field;
@@ -54,7 +54,7 @@ impl RowGroup {
             return Err(self.corrupt_field(Field::Resource, "resource id"));
         }
         let (events, llm_events) = self.split_messages(Field::Events, rows)?;
-        let (tail, llm_attributes) = self.split_messages(Field::Tail, rows)?;
+        let (overflow, llm_attributes) = self.split_messages(Field::Overflow, rows)?;
         Ok(SpanRows {
             traces,
             trace,
@@ -79,7 +79,7 @@ impl RowGroup {
             events,
             links: self.sparse(Field::Links, rows)?,
             extra: self.sparse(Field::Extra, rows)?,
-            tail,
+            overflow,
             llm_messages: LlmMessages {
                 attributes: llm_attributes,
                 events: llm_events,
@@ -95,7 +95,7 @@ impl RowGroup {
 
     pub(super) fn span_ids(&self, rows: &Range<u32>) -> Result<Vec<[u8; 8]>> {
         match self.decode_rows(Field::SpanId.ordinal(), rows)?.values {
-            Plain::Fixed8(ids) if ids.len() == rows.len() => Ok(ids),
+            PlainValues::Fixed8(ids) if ids.len() == rows.len() => Ok(ids),
             _ => Err(self.corrupt_field(Field::SpanId, "span ids")),
         }
     }
@@ -112,7 +112,7 @@ impl RowGroup {
             parents.push(parent.ok_or_else(|| self.corrupt_field(Field::ParentDistance, "parent distance"))?);
         }
         let orphans = self.decode_rows(Field::ParentSpanId.ordinal(), rows)?;
-        let Plain::Fixed8(ids) = orphans.values else {
+        let PlainValues::Fixed8(ids) = orphans.values else {
             return Err(self.corrupt_field(Field::ParentSpanId, "parent ids"));
         };
         match orphans.rows {
@@ -127,11 +127,11 @@ impl RowGroup {
 
     pub(super) fn names(&self, rows: &Range<u32>) -> Result<(Vec<u32>, Text)> {
         let (ids, names) = match self.decode_rows(Field::Name.ordinal(), rows)?.values {
-            Plain::Ids {
+            PlainValues::Ids {
                 ids,
                 dictionary: Dictionary::Text(text),
             } => (ids, text),
-            Plain::Text(text) => ((0..text.view().len() as u32).collect(), text),
+            PlainValues::Text(text) => ((0..text.view().len() as u32).collect(), text),
             _ => return Err(self.corrupt_field(Field::Name, "names")),
         };
         if ids.len() != rows.len() {
@@ -165,19 +165,21 @@ impl RowGroup {
 }
 
 /// Expands a dictionary of numbers; strings keep their dictionary. `None` if the values are not of `value_type`.
-fn materialize(mut decoded: Decoded, value_type: ValueType) -> Option<Decoded> {
+fn materialize(mut decoded: DecodedRows, value_type: ValueType) -> Option<DecodedRows> {
     match (&decoded.values, value_type) {
-        (Plain::Ids { .. }, ValueType::Int) => decoded.values = Plain::Numbers(decoded.values.into_numbers()?),
+        (PlainValues::Ids { .. }, ValueType::Int) => {
+            decoded.values = PlainValues::Numbers(decoded.values.into_numbers()?)
+        }
         (
-            Plain::Ids {
+            PlainValues::Ids {
                 dictionary: Dictionary::Text(_),
                 ..
             },
             ValueType::String,
         )
-        | (Plain::Text(_), ValueType::String | ValueType::Raw)
-        | (Plain::Numbers(_), ValueType::Int | ValueType::Double)
-        | (Plain::Bits(_), ValueType::Bool) => {}
+        | (PlainValues::Text(_), ValueType::String | ValueType::Raw)
+        | (PlainValues::Numbers(_), ValueType::Int | ValueType::Double)
+        | (PlainValues::Bits(_), ValueType::Bool) => {}
         _ => return None,
     }
     Some(decoded)

@@ -26,19 +26,19 @@ const VALUE_TYPES: [ValueType; 5] = [
 ];
 
 impl RowGroup {
-    /// The columns of a span attribute: its dedicated columns, and its values in the tail. Empty if no row has it.
+    /// The columns of a span attribute: its dedicated columns, and its values in the overflow. Empty if no row has it.
     /// Needs the columns of [`RowGroup::attribute_columns`].
     pub fn attribute(&self, key: &[u8]) -> Result<Vec<Column>> {
-        self.with_tail(key, self.attribute_outside_tail(key)?)
+        self.with_overflow(key, self.attribute_outside_overflow(key)?)
     }
 
     /// Like [`RowGroup::attribute`], but decodes dedicated columns only at the ascending `rows`.
     pub fn attribute_at(&self, key: &[u8], rows: &[u32]) -> Result<Vec<Column>> {
-        self.with_tail(key, self.own_columns(key, |column| self.column_at(column, rows))?)
+        self.with_overflow(key, self.own_columns(key, |column| self.column_at(column, rows))?)
     }
 
-    /// The attribute's columns without its values in the tail, which then need not be fetched.
-    pub fn attribute_outside_tail(&self, key: &[u8]) -> Result<Vec<Column>> {
+    /// The attribute's columns without its values in the overflow, which then need not be fetched.
+    pub fn attribute_outside_overflow(&self, key: &[u8]) -> Result<Vec<Column>> {
         self.own_columns(key, |column| self.column(column))
     }
 
@@ -50,9 +50,9 @@ impl RowGroup {
         Ok(columns)
     }
 
-    fn with_tail(&self, key: &[u8], mut columns: Vec<Column>) -> Result<Vec<Column>> {
-        if tail_may_hold(&self.index, self.group, key) {
-            columns.extend(self.tail_columns(key)?);
+    fn with_overflow(&self, key: &[u8], mut columns: Vec<Column>) -> Result<Vec<Column>> {
+        if overflow_may_hold(&self.index, self.group, key) {
+            columns.extend(self.overflow_columns(key)?);
         }
         Ok(columns)
     }
@@ -60,8 +60,8 @@ impl RowGroup {
     /// The file columns that [`RowGroup::attribute`] reads for `key` in a row group.
     pub fn attribute_columns(index: &BlockIndex, group: usize, key: &[u8]) -> Vec<usize> {
         let mut columns = Vec::from_iter(dedicated_columns(index, key));
-        if tail_may_hold(index, group, key) {
-            columns.push(Field::Tail.ordinal());
+        if overflow_may_hold(index, group, key) {
+            columns.push(Field::Overflow.ordinal());
         }
         columns
     }
@@ -89,8 +89,8 @@ impl RowGroup {
             .collect()
     }
 
-    /// The keys of spans that may have a value which `accepts` takes. Of the tail and the columns of strings, those among `columns`
-    /// are searched without being decoded; any other tail is left out. Accepted strings contain `needle`. With `wants_text`, no
+    /// The keys of spans that may have a value which `accepts` takes. Of the overflow and the columns of strings, those among `columns`
+    /// are searched without being decoded; any other overflow is left out. Accepted strings contain `needle`. With `wants_text`, no
     /// number or boolean is accepted.
     pub fn span_keys_with(
         &self,
@@ -110,9 +110,9 @@ impl RowGroup {
         accepts: &dyn Fn(ValueRef<'_>) -> bool,
     ) -> Result<HashSet<Vec<u8>>> {
         let (finder, mut keys) = (Finder::new(needle), HashSet::new());
-        if columns.contains(&Field::Tail.ordinal()) {
+        if columns.contains(&Field::Overflow.ordinal()) {
             let is_searched = wants_text && self.index.catalogue_is_whole();
-            keys = self.tail_keys_with(if is_searched { needle } else { &[] }, rows, accepts)?;
+            keys = self.overflow_keys_with(if is_searched { needle } else { &[] }, rows, accepts)?;
             if is_searched {
                 // Queries see a nested value as a text that is not stored.
                 keys.extend(self.index.nested_span_keys().iter().cloned());
@@ -189,8 +189,8 @@ fn may_contain(chunk: &Chunk<'_>, rows: Option<&[u32]>, finder: &Finder<'_>) -> 
     Ok(is_found)
 }
 
-fn tail_may_hold(index: &BlockIndex, group: usize, key: &[u8]) -> bool {
-    index.tail_may_hold_key(group, key, VALUE_TYPES.len())
+fn overflow_may_hold(index: &BlockIndex, group: usize, key: &[u8]) -> bool {
+    index.overflow_may_hold_key(group, key, VALUE_TYPES.len())
 }
 
 /// The file columns of a key, one for each of its types that has one.
@@ -250,9 +250,9 @@ impl BlockIndex {
 
     fn search_resources(&self, needle: &[u8], accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {
         let (resources, mut keys) = (&self.owners().resources, HashSet::new());
-        for at in super::tail::containing(resources, &Finder::new(needle)) {
+        for at in super::overflow::containing(resources, &Finder::new(needle)) {
             let blob = resources.view().get(at);
-            super::tail::add_keys(
+            super::overflow::add_keys(
                 model::table::read_owner(blob)?.0.unwrap_or_default(),
                 1,
                 accepts,

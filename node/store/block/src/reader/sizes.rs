@@ -13,7 +13,7 @@ use model::TraceId;
 use model::proto::Fields;
 
 use super::RowGroup;
-use crate::decode::{Decoded, Dictionary, Plain};
+use crate::decode::{DecodedRows, Dictionary, PlainValues};
 use crate::error::{Error, Result};
 use crate::format::ZSTD_LEVEL;
 use crate::index::BlockIndex;
@@ -144,7 +144,7 @@ impl Probes {
     /// Adds one value of the column, split into its attributes if it has some.
     pub fn push_value(&mut self, operation: u32, value: &[u8]) {
         match self.parts[0] {
-            SpanPart::Field(Field::Tail) => {
+            SpanPart::Field(Field::Overflow) => {
                 entries(value).for_each(|entry| self.push_attribute(operation, entry, SpanPart::SpanAttribute));
             }
             SpanPart::Field(Field::Events) => {
@@ -195,19 +195,19 @@ impl Ledger {
     }
 
     /// Divides a column of `bytes`, of which `dictionary_bytes` are its dictionary page.
-    fn charge_column(&mut self, part: SpanPart, column: &Decoded, bytes: f64, dictionary_bytes: f64) {
+    fn charge_column(&mut self, part: SpanPart, column: &DecodedRows, bytes: f64, dictionary_bytes: f64) {
         let rows = column.rows.as_deref();
         let operation_at = |at: usize| self.of_row[rows.map_or(at, |rows| rows[at] as usize)];
         let mut probes = Probes::new(part);
         let mut text_bytes = 0.0;
         match &column.values {
-            Plain::Text(text) => {
+            PlainValues::Text(text) => {
                 for (at, value) in text.view().iter().enumerate() {
                     probes.push_value(operation_at(at), value);
                 }
                 text_bytes = bytes;
             }
-            Plain::Ids {
+            PlainValues::Ids {
                 ids,
                 dictionary: Dictionary::Text(text),
             } => {
@@ -259,8 +259,11 @@ pub fn largest_parts(weights: &[((u32, usize), f64)], count: usize) -> Vec<bool>
 
 /// Whether a fixed column's values differ in size or occur in few spans, so that it must be read to be divided.
 fn is_uneven(field: Field) -> bool {
-    use Field::{Events, Extra, Links, Name, StatusMessage, Tail, TraceState};
-    matches!(field, Name | TraceState | StatusMessage | Events | Links | Extra | Tail)
+    use Field::{Events, Extra, Links, Name, Overflow, StatusMessage, TraceState};
+    matches!(
+        field,
+        Name | TraceState | StatusMessage | Events | Links | Extra | Overflow
+    )
 }
 
 impl RowGroup {
@@ -293,7 +296,7 @@ impl RowGroup {
                     ledger.charge_evenly(&SpanPart::Field(*field), None, bytes);
                     continue;
                 }
-                Some(field @ (Field::Tail | Field::Events)) if self.is_streamed(*field) => {
+                Some(field @ (Field::Overflow | Field::Events)) if self.is_streamed(*field) => {
                     let mut probes = Probes::new(SpanPart::Field(*field));
                     self.each_row(*field, &(0..self.len() as u32), |row, fields| {
                         probes.push_value(ledger.of_row[row as usize], fields);

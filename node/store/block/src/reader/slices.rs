@@ -16,7 +16,7 @@ impl BlockIndex {
     /// so the columns that may have them do not count.
     pub(crate) fn excess_bytes(&self, group: usize) -> u64 {
         let has_messages = |column: &usize| {
-            let mut raw_fields = [Field::Tail, Field::Events].into_iter();
+            let mut raw_fields = [Field::Overflow, Field::Events].into_iter();
             raw_fields.any(|field| field.ordinal() == *column && self.may_have_llm_messages(field))
         };
         let columns = (0..self.schema().len()).filter(|column| !has_messages(column));

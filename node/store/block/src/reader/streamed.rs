@@ -9,13 +9,13 @@ use model::proto::{Fields, Malformed};
 use model::table::DeduplicatedBytes;
 
 use super::RowGroup;
-use crate::decode::{Chunk, CorruptPage, Decoded, Dictionary, Plain};
+use crate::decode::{Chunk, CorruptPage, DecodedRows, Dictionary, PlainValues};
 use crate::error::Result;
 use crate::format::{PAGE_ROWS, WHOLE_PAGE_BYTES_MAX, page_stored_min};
 use crate::local::ReadBuffer;
 use crate::page::PageMeta;
 use crate::rle;
-use crate::rows::{Sparse, Text};
+use crate::rows::{SparseColumn, Text};
 use crate::schema::{Field, Form};
 
 impl RowGroup {
@@ -26,7 +26,7 @@ impl RowGroup {
         })
     }
 
-    /// Visits the raw fields that `rows` have in the tail, events or links. Rows are numbered from the range's start.
+    /// Visits the raw fields that `rows` have in the overflow, events or links. Rows are numbered from the range's start.
     pub fn each_row(
         &self,
         field: Field,
@@ -42,9 +42,9 @@ impl RowGroup {
         visited.map_err(|_| self.corrupt_field(field, "raw fields"))
     }
 
-    /// The tail or the events of `rows`: the ordinary fields, and those with LLM messages as a live table holds them.
-    pub(super) fn split_messages(&self, field: Field, rows: &Range<u32>) -> Result<(Sparse, DeduplicatedBytes)> {
-        let (mut ordinary, mut messages) = (Sparse::default(), DeduplicatedBytes::default());
+    /// The overflow or the events of `rows`: the ordinary fields, and those with LLM messages as a live table holds them.
+    pub(super) fn split_messages(&self, field: Field, rows: &Range<u32>) -> Result<(SparseColumn, DeduplicatedBytes)> {
+        let (mut ordinary, mut messages) = (SparseColumn::default(), DeduplicatedBytes::default());
         if !self.is_streamed(field) && !self.index.may_have_llm_messages(field) {
             return Ok((self.sparse(field, rows)?, messages));
         }
@@ -79,7 +79,7 @@ impl RowGroup {
 type Visit<'v> = &'v mut dyn FnMut(u32, &[u8]) -> Result<(), Malformed>;
 
 /// Decodes `rows` of a column of texts without holding a large page or dictionary whole; `None` if it has none.
-pub(super) fn long_texts(chunk: &Chunk<'_>, rows: &Range<u32>) -> Result<Option<Decoded>, CorruptPage> {
+pub(super) fn long_texts(chunk: &Chunk<'_>, rows: &Range<u32>) -> Result<Option<DecodedRows>, CorruptPage> {
     let is_large =
         |page: &PageMeta| page.plain > WHOLE_PAGE_BYTES_MAX && matches!(chunk.form, Form::Text | Form::Bytes);
     let mut text = Text::default();
@@ -91,14 +91,14 @@ pub(super) fn long_texts(chunk: &Chunk<'_>, rows: &Range<u32>) -> Result<Option<
                 text.push(value);
                 Ok(())
             })?;
-            (listed, Plain::Text(text))
+            (listed, PlainValues::Text(text))
         }
         Some(page) if is_large(page) => {
             let bad = CorruptPage::new(0, "dictionary page");
             let skipped = Dictionary::Skipped(page.values as usize);
-            let Decoded {
+            let DecodedRows {
                 rows: Some(listed),
-                values: Plain::Ids { mut ids, .. },
+                values: PlainValues::Ids { mut ids, .. },
             } = chunk.decode_with(Some(skipped), &Vec::from_iter(rows.clone()))?
             else {
                 return Err(bad);
@@ -125,13 +125,13 @@ pub(super) fn long_texts(chunk: &Chunk<'_>, rows: &Range<u32>) -> Result<Option<
             let dictionary = Dictionary::Text(text);
             (
                 listed.iter().map(|row| row - rows.start).collect(),
-                Plain::Ids { ids, dictionary },
+                PlainValues::Ids { ids, dictionary },
             )
         }
         _ => return Ok(None),
     };
     let rows = (listed.len() < rows.len()).then_some(listed);
-    Ok(Some(Decoded { rows, values }))
+    Ok(Some(DecodedRows { rows, values }))
 }
 
 /// Visits `wanted` in a PLAIN column of byte strings.

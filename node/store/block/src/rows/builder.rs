@@ -1,4 +1,4 @@
-//! Builds an attribute column from values found in the tail.
+//! Builds an attribute column from values found in the overflow.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use model::{ValueRef, ValueType};
 
 use super::Text;
 
-/// Collects one sparse attribute column value by value. Strings are interned, because a key in the tail of one block
+/// Collects one sparse attribute column value by value. Strings are interned, because a key in the overflow of one block
 /// may be frequent and of low cardinality in the merged block.
 #[derive(Debug)]
 pub(crate) struct Builder {

@@ -8,7 +8,7 @@ use counts::definitions::DEPLOYMENT_KEYS;
 use counts::{Grouping, Rules};
 use hashbrown::{HashMap, HashSet};
 use model::ValueRef;
-use model::cells::{Cell, Histogram, interval_of};
+use model::cells::{Histogram, SummaryCell, interval_of};
 use model::column::Rows;
 use model::otlp::{attributes, span_field};
 use model::ownership::resource_message;
@@ -235,7 +235,7 @@ fn push_group(summary: &mut Summary, new: Group, spans: &[Counted], histogram: &
             totals.add_times(*nanos, times);
         }
         summary.cells.push_histogram(group, interval, spans, histogram);
-        summary.totals.push(Cell {
+        summary.totals.push(SummaryCell {
             group,
             interval,
             spans,
@@ -336,8 +336,8 @@ fn own_services<'s>(rows: &RowsView<'_>, service: impl Fn(usize) -> &'s Service)
             }
         }
     }
-    for (row, tail) in rows.tail.rows.iter().zip(rows.tail.text.iter()) {
-        if attributes(tail, span_field::ATTRIBUTES)
+    for (row, overflow) in rows.overflow.rows.iter().zip(rows.overflow.text.iter()) {
+        if attributes(overflow, span_field::ATTRIBUTES)
             .map_while(Result::ok)
             .any(|(key, _)| key == SERVICE_KEY)
         {

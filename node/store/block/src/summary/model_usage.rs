@@ -12,7 +12,7 @@ use std::sync::Arc;
 use model::ByteReader;
 use model::cells::interval_of;
 use model::llm::duplicates::{self, Span};
-use model::llm::{Resolver, Steps, Tally, UNCACHED};
+use model::llm::{Resolver, Steps, TokenTally, UNCACHED};
 use model::proto::{write_sized, write_varint};
 
 use super::{Service, service_of};
@@ -32,7 +32,7 @@ pub type ModelGroup = (Service, Arc<str>, u8);
 
 /// The counts of one cell.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Usage(pub Tally);
+pub struct Usage(pub TokenTally);
 
 impl Usage {
     pub fn calls(&self) -> u64 {
@@ -78,7 +78,7 @@ fn steps_of(rows: &RowsView<'_>) -> Steps {
     for attribute in &rows.attributes {
         resolver.add_column(attribute.key, || attribute.column, &(0..rows.len() as u32));
     }
-    for (row, fields) in rows.tail.rows.iter().zip(rows.tail.text.iter()) {
+    for (row, fields) in rows.overflow.rows.iter().zip(rows.overflow.text.iter()) {
         resolver.add_fields(*row, fields);
     }
     resolver.finish()

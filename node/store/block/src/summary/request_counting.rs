@@ -176,7 +176,7 @@ impl RequestCounter {
 /// `positions`: for each source, those of its rows.
 fn give_attributes(pass: &mut Pass<'_>, sources: &[RowsView<'_>], positions: &[&[u32]]) {
     let mut by_key = HashMap::<&[u8], Vec<Attribute<'_>>>::new();
-    if sources.iter().any(|rows| !rows.tail.rows.is_empty()) {
+    if sources.iter().any(|rows| !rows.overflow.rows.is_empty()) {
         for attribute in pass.attributes() {
             if let Source::Span(key) = attribute.source {
                 by_key.entry(key.as_bytes()).or_default().push(*attribute);
@@ -184,11 +184,11 @@ fn give_attributes(pass: &mut Pass<'_>, sources: &[RowsView<'_>], positions: &[&
         }
     }
     for (rows, positions) in sources.iter().zip(positions) {
-        for (position, tail) in by_position(rows.tail, positions) {
+        for (position, overflow) in by_position(rows.overflow, positions) {
             if !pass.concerns(position) {
                 continue;
             }
-            for (key, value) in attributes(tail, span_field::ATTRIBUTES).map_while(Result::ok) {
+            for (key, value) in attributes(overflow, span_field::ATTRIBUTES).map_while(Result::ok) {
                 if let Some(of_key) = by_key.get(key)
                     && let Ok(value) = ValueRef::from_any_value(value)
                 {
@@ -237,9 +237,9 @@ fn give_texts(pass: &mut TextPass<'_>, rows: &RowsView<'_>, positions: &[u32]) {
             for one in rows.attributes.iter().filter(|one| one.key == wanted.as_bytes()) {
                 pass.column(positions, one.column);
             }
-            for (position, tail) in by_position(rows.tail, positions) {
+            for (position, overflow) in by_position(rows.overflow, positions) {
                 if pass.wants(position)
-                    && let Some(value) = attribute_in(tail, span_field::ATTRIBUTES, wanted)
+                    && let Some(value) = attribute_in(overflow, span_field::ATTRIBUTES, wanted)
                 {
                     pass.value(position, value);
                 }

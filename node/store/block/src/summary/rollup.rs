@@ -3,7 +3,7 @@
 //! ```text
 //! file ── a summary as in a block (`stored`), without five-minute cells and model calls
 //!       │ directory   a skippable zstd frame: version:u16, has spans:u8, is lossy:u8; per block: id:u128, created:u64, has parts:u8
-//!       └ the directory and tail of a trace-id index without blocks
+//!       └ the directory and trailer of a trace-id index without blocks
 //! ```
 //!
 //! Out of scope: which blocks get one, and when it is valid (`shard::indexes::rollups`).
@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use counts::{Breakdown, Counts, Plan, Rolled};
+use counts::{Breakdown, Counts, Plan, RollupLength};
 use model::{BlockId, ByteReader, TenantId};
 
 use super::model_usage::ModelCalls;
@@ -28,7 +28,7 @@ const SPAN_BYTES_MAX: usize = 8 << 20;
 
 /// A block that a rollup counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Listed {
+pub struct RollupBlock {
     pub id: BlockId,
     /// Ring time at which the block entered the catalog.
     pub created_unix_nanos: u64,
@@ -39,7 +39,7 @@ pub struct Listed {
 /// The contents of a rollup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Directory {
-    pub blocks: Vec<Listed>,
+    pub blocks: Vec<RollupBlock>,
     /// Whether it has the hourly summary of spans, with every group of its blocks.
     pub has_spans: bool,
     /// See [`Counts::is_lossy`].
@@ -89,7 +89,7 @@ impl Directory {
         let (version, has_spans, is_lossy) = (from.u16()?, from.u8()? != 0, from.u8()? != 0);
         let mut blocks = Vec::new();
         while !from.is_empty() {
-            blocks.push(Listed {
+            blocks.push(RollupBlock {
                 id: BlockId(from.u128()?),
                 created_unix_nanos: from.u64()?,
                 has_parts: from.u8()? != 0,
@@ -117,7 +117,7 @@ impl Input {
         object: &Arc<str>,
         end: u64,
         tenant: &TenantId,
-        rolled: Rolled,
+        rolled: RollupLength,
     ) -> Result<Option<Self>> {
         let plan = Plan {
             step_minutes: rolled.cell_minutes(Breakdown::Services),
@@ -136,14 +136,14 @@ impl Input {
 #[derive(Debug)]
 pub struct RollupWriter {
     tenant: TenantId,
-    rolled: Rolled,
+    rolled: RollupLength,
     counts: Counts,
     /// `None` once an input lacks it, or it is too large.
     spans: Option<Summary>,
 }
 
 impl RollupWriter {
-    pub fn new(tenant: TenantId, rolled: Rolled) -> Self {
+    pub fn new(tenant: TenantId, rolled: RollupLength) -> Self {
         Self {
             tenant,
             rolled,
@@ -171,7 +171,7 @@ impl RollupWriter {
     }
 
     /// The file, and the offset of its directory. `blocks` are those of all inputs.
-    pub fn finish(mut self, blocks: Vec<Listed>) -> Result<(Vec<u8>, u64)> {
+    pub fn finish(mut self, blocks: Vec<RollupBlock>) -> Result<(Vec<u8>, u64)> {
         self.spans.take_if(|spans| {
             let groups = spans.groups.clone();
             spans.shrink(CELLS_MAX);

@@ -11,7 +11,7 @@
 //!          + extension:u8 = 3, their cache writes and caveats; absent if there are no calls
 //!          + extension:u8 = 4, the distinct deployments; per group: the number of its own + 1, or 0
 //!          + extension:u8 = 5, if there are weighted sums: per grain their groups, extensions 1 and 4, cells and durations
-//! tail     3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
+//! trailer  3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
 //! ```
 //! Parts are compressed with zstd; an omitted grain has no stored bytes. Counts usually take one read, and durations a
 //! second one.
@@ -24,7 +24,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::cells::{Cell, CellTable, interval_of};
+use model::cells::{CellTable, SummaryCell, interval_of};
 use model::proto::{write_sized, write_varint};
 use model::weight::HEAVIEST;
 use model::{ByteReader, TenantId};
@@ -39,9 +39,9 @@ use crate::range::{RangeReader, read_checked};
 
 const MAGIC: [u8; 4] = *b"VSUM";
 const VERSION: u16 = 1;
-pub(super) const TAIL_BYTES: usize = 3 * 12 + 12;
+pub(super) const TRAILER_BYTES: usize = 3 * 12 + 12;
 const COUNTS: usize = 2;
-/// The size of the first read: enough for the tail and the counts of a few thousand cells.
+/// The size of the first read: enough for the trailer and the counts of a few thousand cells.
 const FIRST_READ_BYTES: u64 = 16 << 10;
 /// The version of the extension. A reader skips any other.
 const EXTENSION: u8 = 1;
@@ -139,23 +139,23 @@ impl SpanSummaries {
             write_sums(&mut counts, hour_sums);
         }
         let tables = tables.map(|tables| stored_counts::encode(tables, tenant)).transpose()?;
-        let ((mut out, directory), mut tail) = (tables.unwrap_or_default(), Vec::new());
+        let ((mut out, directory), mut trailer) = (tables.unwrap_or_default(), Vec::new());
         for (plain, skipped) in [(fine, Vec::new()), (coarse, Vec::new()), (Some(counts), directory)] {
             let stored = plain
                 .as_ref()
                 .map(|plain| crate::compression::compress(plain, ZSTD_LEVEL));
             let (mut stored, plain) = (stored.transpose()?.unwrap_or_default(), plain.unwrap_or_default());
             stored.extend(skipped);
-            tail.extend(
+            trailer.extend(
                 [stored.len() as u32, plain.len() as u32, crc32(&stored)]
                     .map(u32::to_le_bytes)
                     .as_flattened(),
             );
             out.extend(stored);
         }
-        tail.extend(u32::from(VERSION).to_le_bytes());
-        tail.extend(crc32(&tail).to_le_bytes());
-        Ok([out, tail, MAGIC.to_vec()].concat())
+        trailer.extend(u32::from(VERSION).to_le_bytes());
+        trailer.extend(crc32(&trailer).to_le_bytes());
+        Ok([out, trailer, MAGIC.to_vec()].concat())
     }
 }
 
@@ -414,7 +414,7 @@ impl StoredCells<'_> {
             let spans = from.varint().filter(|_| cells.iter().len() < CELLS_MAX)?;
             spans_left = spans_left.checked_sub(spans)?;
             let durations = durations.as_mut().map_or(Some(&[][..]), ByteReader::bytes)?;
-            cells.push(Cell {
+            cells.push(SummaryCell {
                 group,
                 interval,
                 spans,
@@ -426,7 +426,7 @@ impl StoredCells<'_> {
             for cell in cells.iter() {
                 let durations = from.bytes()?;
                 if !durations.is_empty() {
-                    totals.push(Cell { durations, ..cell });
+                    totals.push(SummaryCell { durations, ..cell });
                 }
             }
         }
@@ -443,15 +443,15 @@ pub(super) fn corrupt(object: &Arc<str>, offset: u64) -> Error {
     Error::corrupt(object, offset, "summary")
 }
 
-/// The parts that the tail at the end of `bytes` lists. `None` if the bytes do not end with a summary.
-pub(super) fn read_tail(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Option<[Part; 3]>> {
-    let Some(tail) = bytes.last_chunk::<TAIL_BYTES>() else {
+/// The parts that the trailer at the end of `bytes` lists. `None` if the bytes do not end with a summary.
+pub(super) fn read_trailer(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Option<[Part; 3]>> {
+    let Some(trailer) = bytes.last_chunk::<TRAILER_BYTES>() else {
         return Ok(None);
     };
-    let number = |at: usize| u32::from_le_bytes(tail.as_chunks().0[at]);
+    let number = |at: usize| u32::from_le_bytes(trailer.as_chunks().0[at]);
     // Either the magic or the CRC is enough to identify a summary, so that a damaged one is not mistaken for an absent
     // one.
-    match (tail.ends_with(&MAGIC), number(10) == crc32(&tail[..40])) {
+    match (trailer.ends_with(&MAGIC), number(10) == crc32(&trailer[..40])) {
         (false, false) => return Ok(None),
         (true, true) => {}
         _ => return Err(corrupt(object, end)),
@@ -462,7 +462,7 @@ pub(super) fn read_tail(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Opt
         return Err(Error::TooNew { object, found, known });
     }
     let mut parts: [Part; 3] = Default::default();
-    let mut part_end = end - TAIL_BYTES as u64;
+    let mut part_end = end - TRAILER_BYTES as u64;
     for (at, part) in parts.iter_mut().enumerate().rev() {
         let [stored, plain, crc] = [0, 1, 2].map(|field| number(3 * at + field));
         let start = part_end
@@ -486,8 +486,8 @@ impl StoredSummary {
         detail: Detail,
     ) -> Result<Option<Self>> {
         let start = end.saturating_sub(FIRST_READ_BYTES);
-        let with_tail = |bytes: Bytes| Ok((read_tail(object, &bytes, end)?, bytes));
-        let (Some(parts), last) = read_checked(reader, object, start..end, with_tail).await? else {
+        let with_trailer = |bytes: Bytes| Ok((read_trailer(object, &bytes, end)?, bytes));
+        let (Some(parts), last) = read_checked(reader, object, start..end, with_trailer).await? else {
             return Ok(None);
         };
         let is_stored = |grain: &Grain| !parts[*grain as usize].range.is_empty();
@@ -568,7 +568,7 @@ impl StoredSummary {
 
 /// Decodes `[length of the counts][counts][durations]`, adds the result to itself and encodes the sum.
 pub(crate) fn fuzz(data: &[u8]) {
-    let _ = read_tail(&"fuzz".into(), data, data.len() as u64);
+    let _ = read_trailer(&"fuzz".into(), data, data.len() as u64);
     let mut from = ByteReader::new(data);
     let counts = from.bytes().unwrap_or_default();
     if let Some((_, (mut summary, usage, caveats))) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {

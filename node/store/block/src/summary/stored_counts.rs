@@ -19,7 +19,7 @@ use counts::{Breakdown, Counts, DAY_MINUTES, HOUR_MINUTES, Labels, Plan, RulesId
 use model::proto::{write_sized, write_varint};
 use model::{ByteReader, TenantId};
 
-use super::stored::{TAIL_BYTES, corrupt, read_tail};
+use super::stored::{TRAILER_BYTES, corrupt, read_trailer};
 use crate::decode::decompress_into;
 use crate::error::{Error, Result};
 use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
@@ -30,7 +30,7 @@ const MAGIC: [u8; 4] = *b"VCN2";
 const FORMER_MAGIC: [u8; 4] = *b"VCN1";
 const DETAILS_MAGIC: [u8; 4] = *b"VCD1";
 pub(super) const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
-/// Enough for the summary's tail and one directory of all its parts.
+/// Enough for the summary's trailer and one directory of all its parts.
 const FIRST_READ_BYTES: u64 = 2 << 10;
 /// A table with fewer cells is one part.
 const DIVIDED_CELLS_MIN: usize = 2_000;
@@ -63,8 +63,8 @@ pub(super) fn encode(mut counts: Counts, tenant: &TenantId) -> Result<(Vec<u8>, 
 }
 
 fn sealed(directory: Vec<u8>, magic: [u8; 4]) -> Vec<u8> {
-    let tail = [directory.len() as u32, !crc32(&directory)].map(u32::to_le_bytes);
-    [&directory, tail.as_flattened(), &magic].concat()
+    let trailer = [directory.len() as u32, !crc32(&directory)].map(u32::to_le_bytes);
+    [&directory, trailer.as_flattened(), &magic].concat()
 }
 
 /// Takes these tables, appends their parts, and returns their entries.
@@ -163,8 +163,8 @@ struct Sealed<'a> {
 
 impl<'a> Sealed<'a> {
     fn at_end_of(bytes: &'a [u8]) -> Option<Self> {
-        let (rest, tail) = bytes.split_last_chunk::<12>()?;
-        let [length, crc, magic] = [0, 1, 2].map(|at| tail.as_chunks::<4>().0[at]);
+        let (rest, trailer) = bytes.split_last_chunk::<12>()?;
+        let [length, crc, magic] = [0, 1, 2].map(|at| trailer.as_chunks::<4>().0[at]);
         let start = rest.len().checked_sub(u32::from_le_bytes(length) as usize);
         let (before, directory) = rest.split_at(start.unwrap_or(rest.len()));
         Some(Self {
@@ -274,14 +274,14 @@ impl StoredCounts {
         plan: &Plan,
     ) -> Result<Option<Self>> {
         let with_directory = |bytes: Bytes| {
-            let Some([first, ..]) = read_tail(object, &bytes, end)? else {
+            let Some([first, ..]) = read_trailer(object, &bytes, end)? else {
                 return Ok(None);
             };
-            let Some(sealed) = Sealed::at_end_of(&bytes[..bytes.len() - TAIL_BYTES]) else {
+            let Some(sealed) = Sealed::at_end_of(&bytes[..bytes.len() - TRAILER_BYTES]) else {
                 return Ok(None);
             };
             let Sealed { directory, crc, .. } = sealed;
-            // As in the summary's tail, either the magic or the CRC tells a damaged directory from an absent one.
+            // As in the summary's trailer, either the magic or the CRC tells a damaged directory from an absent one.
             let by_magic = [MAGIC, FORMER_MAGIC].into_iter().find(|magic| sealed.magic == *magic);
             let by_crc = match crc32(directory) {
                 _ if directory.is_empty() => None,

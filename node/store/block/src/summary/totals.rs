@@ -7,7 +7,7 @@
 //! ```
 
 use model::ByteReader;
-use model::cells::{Cell, CellTable};
+use model::cells::{CellTable, SummaryCell};
 use model::proto::write_varint;
 
 /// Power 0 holds durations of zero, and power `p` the others up to `2^(p - 1)` nanoseconds.
@@ -85,8 +85,8 @@ impl Totals {
 }
 
 /// [`CellTable::sum`] for cells with packed totals.
-pub fn sum(mut cells: Vec<Cell<'_>>) -> CellTable {
-    cells.sort_by_key(Cell::key);
+pub fn sum(mut cells: Vec<SummaryCell<'_>>) -> CellTable {
+    cells.sort_by_key(SummaryCell::key);
     let mut table = CellTable::default();
     for run in cells.chunk_by(|a, b| a.key() == b.key()) {
         if let [only] = run {
@@ -98,7 +98,7 @@ pub fn sum(mut cells: Vec<Cell<'_>>) -> CellTable {
             totals.merge(cell.durations);
             spans = spans.saturating_add(cell.spans);
         }
-        table.push(Cell {
+        table.push(SummaryCell {
             group: run[0].group,
             interval: run[0].interval,
             spans,

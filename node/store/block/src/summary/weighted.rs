@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use model::cells::{Cell, Histogram};
+use model::cells::{Histogram, SummaryCell};
 use model::weight::ONE;
 
 use super::totals::Totals;
@@ -63,7 +63,7 @@ impl Summary {
             return;
         }
         let mixed = |group: &Group| group.details?.weight.each().filter(|weight| weights.contains(weight));
-        let weight_of = |cell: &Cell<'_>| mixed(&self.groups[cell.group as usize]);
+        let weight_of = |cell: &SummaryCell<'_>| mixed(&self.groups[cell.group as usize]);
         let mut sums = self.of_groups(|group| mixed(group).is_some());
         let numbers = self.numbers_of(|group| mixed(group).is_some());
         (sums.cells, sums.totals) = Default::default();
@@ -76,7 +76,7 @@ impl Summary {
         for (cell, weight) in self.totals.iter().filter_map(|cell| Some((cell, weight_of(&cell)?))) {
             let mut totals = Totals::default();
             totals.merge(cell.durations);
-            sums.totals.push(Cell {
+            sums.totals.push(SummaryCell {
                 group: numbers[cell.group as usize],
                 spans: cell.spans.saturating_mul(weight),
                 durations: &totals.times(weight).packed(),
@@ -103,7 +103,7 @@ impl Summary {
         for (kept, all) in [(&mut part.cells, &self.cells), (&mut part.totals, &self.totals)] {
             for cell in all.iter().filter(|cell| is_kept(&self.groups[cell.group as usize])) {
                 let group = numbers[cell.group as usize];
-                kept.push(Cell { group, ..cell });
+                kept.push(SummaryCell { group, ..cell });
             }
         }
         part

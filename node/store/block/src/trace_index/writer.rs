@@ -15,7 +15,7 @@ use model::proto::{write_sized, write_varint};
 
 use super::sources::{ALL_HASHES, Merged, Source, run_of};
 use super::{
-    BLOCKS_MAX, ENTRIES_MAX, INDEX_ENTRIES_MAX, IndexedBlock, MAGIC, PAGE_BYTES, TAIL_BYTES, TraceIndex, VERSION,
+    BLOCKS_MAX, ENTRIES_MAX, INDEX_ENTRIES_MAX, IndexedBlock, MAGIC, PAGE_BYTES, TRAILER_BYTES, TraceIndex, VERSION,
 };
 use crate::error::{Error, Result, check_limit};
 use crate::format::ZSTD_LEVEL;
@@ -169,7 +169,7 @@ impl TraceIndexWriter {
     }
 }
 
-/// Appends the compressed directory and the tail to `end`, which begins at `offset` and may have skippable zstd frames.
+/// Appends the compressed directory and the trailer to `end`, which begins at `offset` and may have skippable zstd frames.
 pub(crate) fn ending(mut end: Vec<u8>, directory: &[u8], offset: u64) -> Result<Vec<u8>> {
     end.extend(zstd::bulk::compress(directory, ZSTD_LEVEL)?);
     let head = [end.len() as u32, directory.len() as u32, crc32(&end)];
@@ -178,7 +178,7 @@ pub(crate) fn ending(mut end: Vec<u8>, directory: &[u8], offset: u64) -> Result<
     end.extend_from_slice(&VERSION.to_le_bytes());
     end.extend_from_slice(&0u16.to_le_bytes());
     end.extend_from_slice(&MAGIC);
-    debug_assert!(end.len() as u64 > TAIL_BYTES);
+    debug_assert!(end.len() as u64 > TRAILER_BYTES);
     Ok(end)
 }
 

@@ -77,7 +77,7 @@ impl<'a> Collector<'a> {
             }
         }
         let rows = 0..group.len() as u32;
-        group.each_tail_with(&[], None, |fields| {
+        group.each_overflow_with(&[], None, |fields| {
             self.attributes(fields, otlp::span_field::ATTRIBUTES)
         })?;
         for (field, number) in [(Field::Events, 3), (Field::Links, 4)] {

@@ -38,7 +38,7 @@ fn an_attribute_in_at_least_half_a_percent_of_spans_gets_a_column() {
             has_column,
             "one in {n}"
         );
-        assert_eq!(opened.index().tail_may_hold(0, &key), !has_column);
+        assert_eq!(opened.index().overflow_may_hold(0, &key), !has_column);
         let group = wait(opened.row_group(0, Columns::All)).unwrap();
         assert_eq!(group.attribute(b"k").unwrap()[0].view().values.len(), 1);
     }
@@ -62,7 +62,7 @@ fn only_the_64_most_frequent_attributes_get_columns() {
         );
         let last = AttributeKey::new(b"k64", ValueType::String);
         assert!(opened.index().attribute_column(&last).is_none());
-        assert_eq!(opened.index().tail_may_hold(0, &last), keys == 65);
+        assert_eq!(opened.index().overflow_may_hold(0, &last), keys == 65);
         assert_eq!(spans_of_block(&bytes, &block, 0).unwrap(), spans_of_table(&table));
     }
 }

@@ -58,7 +58,10 @@ fn block_summary() {
         let durations = [7, 5, 4, 111, 2, 0, 28, 1, 4, 1, 0, 1, 1];
         // The same with the extension: the first group has details and a name, and its cell has totals.
         let extended = [&counts[..], &[1, 2, 11, 1, 1, b'n', 0, 0]].concat();
-        let (cell, mut requests) = ((counts::Key::default(), 7, counts::Tally::of(900, true, 5)), Vec::new());
+        let (cell, mut requests) = (
+            (counts::Key::default(), 7, counts::SpanTally::of(900, true, 5)),
+            Vec::new(),
+        );
         counts::Table::from_iter([cell]).encode(|_| true, &mut requests);
         vec![
             requests,

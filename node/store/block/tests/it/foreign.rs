@@ -47,7 +47,7 @@ fn pyarrow_and_duckdb_read_the_written_values() {
                 .attributes
                 .push(attribute("cached", Value::BoolValue(i % 4 == 0)));
         }
-        // So many keys make the tail a clustered dictionary.
+        // So many keys make the overflow a clustered dictionary.
         let team = twox_hash::XxHash3_64::oneshot(&i.to_le_bytes()) % 500;
         for name in ["ref", "state"] {
             owned
@@ -162,7 +162,7 @@ fn expected(bytes: &[u8], block: &block::BlockSummary) -> Vec<String> {
                     attribute(b"request.id", ValueType::String),
                     attribute(b"ratio", ValueType::Double),
                     attribute(b"cached", ValueType::Bool),
-                    sparse(view.tail.get(row)),
+                    sparse(view.overflow.get(row)),
                 ]
                 .join(" "),
             );

@@ -145,7 +145,7 @@ fn pieces_of_a_trace_are_joined() {
 }
 
 #[test]
-fn a_tail_attribute_gets_a_column_if_it_is_frequent_in_the_merged_block() {
+fn a_overflow_attribute_gets_a_column_if_it_is_frequent_in_the_merged_block() {
     use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
     let tenant = tenant("t");
     let mut spans = sample_spans(1_000);
@@ -154,7 +154,7 @@ fn a_tail_attribute_gets_a_column_if_it_is_frequent_in_the_merged_block() {
             value: Some(Value::StringValue(v.into())),
         })
     };
-    // The key is in 2 of the first block's 1,000 spans (tail), and in all spans of the second (column).
+    // The key is in 2 of the first block's 1,000 spans (overflow), and in all spans of the second (column).
     for i in [10, 20] {
         spans[i].span.attributes.push(KeyValue {
             key: "k".into(),
@@ -176,13 +176,13 @@ fn a_tail_attribute_gets_a_column_if_it_is_frequent_in_the_merged_block() {
     ];
     let key = block::AttributeKey::new(b"k", model::ValueType::String);
     let first = open(&blocks[0].0, &blocks[0].1, 0).unwrap();
-    assert!(first.index().attribute_column(&key).is_none() && first.index().tail_may_hold(0, &key));
+    assert!(first.index().attribute_column(&key).is_none() && first.index().overflow_may_hold(0, &key));
     let group = wait(first.row_group(0, Columns::All)).unwrap();
     assert_eq!(group.attribute(b"k").unwrap()[0].view().values.len(), 2);
 
     let (bytes, block) = merged(&blocks, 4_000);
     let opened = open(&bytes, &block, 0).unwrap();
-    assert!(opened.index().attribute_column(&key).is_some() && !opened.index().tail_may_hold(0, &key));
+    assert!(opened.index().attribute_column(&key).is_some() && !opened.index().overflow_may_hold(0, &key));
     let group = wait(opened.row_group(0, Columns::All)).unwrap();
     let columns = group.attribute(b"k").unwrap();
     assert_eq!(columns.iter().map(|c| c.view().values.len()).sum::<usize>(), 502);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::support::*;
 use block::{Columns, Field, PAGE_ROWS};
-use model::column::{Column, Dict, DictView, OwnedValues, Rows, Values, Verdict, slice_at};
+use model::column::{Column, Dict, DictView, FilterOutcome, OwnedValues, Rows, Values, slice_at};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
 
 /// Values by row, as text.
@@ -113,7 +113,7 @@ fn predicate_pushdown_classifies_rows_by_the_dictionary() {
     let opened = open(&bytes, &block, 0).unwrap();
     let group = wait(opened.row_group(0, Columns::All)).unwrap();
     let pages = group.len().div_ceil(PAGE_ROWS as usize);
-    let verdict = |entry: usize| [Verdict::Yes, Verdict::No, Verdict::Unsure][entry % 3];
+    let verdict = |entry: usize| [FilterOutcome::Yes, FilterOutcome::No, FilterOutcome::Unsure][entry % 3];
     let predicate = |dict: &Dict| (0..dict.view().len()).map(verdict).collect();
     let mut sorted_columns = 0;
     for column in 0..group.index().schema().len() {
@@ -132,8 +132,8 @@ fn predicate_pushdown_classifies_rows_by_the_dictionary() {
             for (at, id) in ids.iter().enumerate() {
                 let row = all.rows.as_ref().map_or(at, |rows| rows[at] as usize);
                 let words = match verdict(*id as usize) {
-                    Verdict::Yes if is_wanted(row) => &mut kept,
-                    Verdict::Unsure if is_wanted(row) => &mut unsure,
+                    FilterOutcome::Yes if is_wanted(row) => &mut kept,
+                    FilterOutcome::Unsure if is_wanted(row) => &mut unsure,
                     _ => continue,
                 };
                 words[row / 64] |= 1 << (row % 64);

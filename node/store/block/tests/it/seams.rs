@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use block::summary::{Detail, Grain, StoredSummary};
-use block::{Block, MemoryReader, MergeOptions, RangeReader, Separated, Separation, merge_separating};
+use block::{Block, MemoryReader, MergeOptions, RangeReader, SeparatedSeam, Separation, merge_separating};
 use model::TraceId;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ fn trace_of(owned: &Owned) -> TraceId {
 }
 
 /// Merges two blocks with half of the spans each.
-fn separated(spans: &[Owned], mut traces: Vec<TraceId>, from_unix_nanos: u64) -> [Separated<Vec<u8>>; 2] {
+fn separated(spans: &[Owned], mut traces: Vec<TraceId>, from_unix_nanos: u64) -> [SeparatedSeam<Vec<u8>>; 2] {
     let (first, second) = spans.split_at(spans.len() / 2);
     let inputs = [first, second].map(|spans| {
         let (bytes, block) = write(&[(&tenant("t"), &[&table(spans)])]);
@@ -38,11 +38,11 @@ fn separated(spans: &[Owned], mut traces: Vec<TraceId>, from_unix_nanos: u64) ->
     .unwrap()
 }
 
-fn opened(result: &Separated<Vec<u8>>) -> Block {
+fn opened(result: &SeparatedSeam<Vec<u8>>) -> Block {
     open(&result.sink, &result.summary, 0).unwrap()
 }
 
-fn assert_divided(spans: &[Owned], [main, seam]: &[Separated<Vec<u8>>; 2]) {
+fn assert_divided(spans: &[Owned], [main, seam]: &[SeparatedSeam<Vec<u8>>; 2]) {
     let (moved, others): (Vec<_>, Vec<_>) = spans
         .iter()
         .cloned()
@@ -87,7 +87,7 @@ fn the_main_blocks_index_has_nothing_of_a_moved_trace() {
     spans[19].span.attributes = vec![text("http.method"), text("secret")];
     spans[19].span.events[0].attributes = vec![text("secret")];
     spans[19].scope = 1;
-    let traces_of_secret = |result: Separated<Vec<u8>>| {
+    let traces_of_secret = |result: SeparatedSeam<Vec<u8>>| {
         let block = opened(&result);
         let (index, is_secret) = (block.index(), |text: &[u8]| text == b"secret");
         [

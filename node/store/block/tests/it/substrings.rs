@@ -25,7 +25,7 @@ fn only_keys_with_the_substring_and_of_other_types_are_left() {
         ("e/8999/", "http.status_code url"),
     ] {
         let mut columns = RowGroup::searched_columns(block.index(), 0, needle.as_bytes(), |_| true);
-        columns.push(Field::Tail.ordinal());
+        columns.push(Field::Overflow.ordinal());
         let group = wait(block.row_group(0, Columns::Some(&columns))).unwrap();
         let mut keys = Vec::from_iter(
             group
@@ -42,7 +42,7 @@ fn a_search_of_some_rows_skips_the_pages_and_frames_of_the_others() {
     let url = |number: usize| format!("/page/{number}/");
     let mut spans = sample_spans(9_000);
     for (number, owned) in spans.iter_mut().enumerate() {
-        // Ten spans share each long tail, so that the writer clusters the tails.
+        // Ten spans share each long overflow, so that the writer clusters the overflows.
         let group = number % 900;
         let rare_key = format!("{:x}.", block::bloom::hash(0, &group.to_le_bytes())).repeat(10);
         let urls_of_group = (group..9_000).step_by(900).map(url).collect();
@@ -57,7 +57,7 @@ fn a_search_of_some_rows_skips_the_pages_and_frames_of_the_others() {
     let block = open(&bytes, &summary, 0).unwrap();
     let group = wait(block.row_group(0, Columns::All)).unwrap();
     let mut columns = RowGroup::searched_columns(block.index(), 0, b"/page", |_| true);
-    columns.push(Field::Tail.ordinal());
+    columns.push(Field::Overflow.ordinal());
     let keys_at =
         |rows: Option<&[u32]>, needle: &[u8]| group.span_keys_at(rows, &columns, (needle, true), &|_| true).unwrap();
     let url_at = |row: u32| match group.attribute_at(b"url", &[row]).unwrap().remove(0).values {

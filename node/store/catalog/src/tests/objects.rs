@@ -80,7 +80,7 @@ fn an_announcement_is_kept_until_its_object_is_added() {
     let index = Command::PutTraceIndex {
         tenant: tenant(1),
         old: Vec::new(),
-        new: Some(TraceIndexRecord {
+        new: Some(IndexRecord {
             object: object(object_id(3)),
             ..trace_index(3, 1, START_NANOS)
         }),

@@ -147,7 +147,7 @@ impl Model {
                 Command::PutTraceIndex {
                     tenant: tenant(*of),
                     old: existing.map(|index| index.object.id).collect(),
-                    new: with_new.then(|| TraceIndexRecord {
+                    new: with_new.then(|| IndexRecord {
                         hashes: n.is_multiple_of(2).then_some((n, u64::MAX - n)),
                         ..trace_index(n, *of, self.now)
                     }),

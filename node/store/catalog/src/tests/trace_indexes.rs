@@ -6,7 +6,7 @@ use super::*;
 fn a_trace_index_is_added_replaced_and_removed_with_the_last_block() {
     let mut catalog = open_catalog();
     let now = at(START_NANOS);
-    let put = |old: &[u64], new: Option<TraceIndexRecord>| Command::PutTraceIndex {
+    let put = |old: &[u64], new: Option<IndexRecord>| Command::PutTraceIndex {
         tenant: tenant(1),
         old: old.iter().map(|n| object_id(*n)).collect(),
         new,
@@ -28,8 +28,8 @@ fn a_trace_index_is_added_replaced_and_removed_with_the_last_block() {
 
     // A refused command changes nothing.
     let before = catalog.clone();
-    let contradicting = TraceIndexRecord {
-        blocks: 0,
+    let contradicting = IndexRecord {
+        kind: IndexKind::TraceIds { blocks: 0, entries: 70 },
         ..trace_index(51, 1, START_NANOS)
     };
     let too_short = {
@@ -66,7 +66,7 @@ fn a_trace_index_is_added_replaced_and_removed_with_the_last_block() {
         (
             put(
                 &[],
-                Some(TraceIndexRecord {
+                Some(IndexRecord {
                     object: object(too_old),
                     ..trace_index(51, 1, START_NANOS)
                 }),
@@ -126,7 +126,7 @@ fn trace_indexes_per_tenant_are_bounded() {
     let ranged = Command::PutTraceIndex {
         tenant: tenant(1),
         old: vec![],
-        new: Some(TraceIndexRecord {
+        new: Some(IndexRecord {
             hashes: Some((0, u64::MAX)),
             ..trace_index(1001, 1, START_NANOS)
         }),

@@ -231,7 +231,7 @@ fn decompress(compressed: &[u8]) -> Result<Vec<u8>, DecodeError> {
 
 /// A bucket's newest root and the catalog that it describes.
 #[derive(Debug)]
-pub struct Newest {
+pub struct NewestCheckpoint {
     pub root: Root,
     /// The full catalog: the root merged with its manifests.
     pub catalog: Catalog,
@@ -240,7 +240,7 @@ pub struct Newest {
 /// Reads the newest root and its manifests; `None` if there is no root.
 ///
 /// Errors: those of the object store, and [`Error::Checkpoint`] for a corrupt or foreign checkpoint.
-pub async fn read_newest(store: &Store, cluster: u128) -> Result<Option<Newest>> {
+pub async fn read_newest(store: &Store, cluster: u128) -> Result<Option<NewestCheckpoint>> {
     let Some(revision) = revisions(store).await?.last().copied() else {
         return Ok(None);
     };
@@ -260,7 +260,7 @@ pub async fn read_newest(store: &Store, cluster: u128) -> Result<Option<Newest>>
         let part = part.map_err(|error| checkpoint_error(&manifest.path, error.to_string()))?;
         catalog.absorb(part.view())?;
     }
-    Ok(Some(Newest { root, catalog }))
+    Ok(Some(NewestCheckpoint { root, catalog }))
 }
 
 /// The cluster that wrote the newest intact root, and the revision of that root.
@@ -471,7 +471,7 @@ impl CatalogCheckpointer {
 }
 
 /// Whether a root in the bucket matches `view`, apart from trace-id indexes.
-fn matches_view(kept: &Newest, view: &CatalogView) -> bool {
+fn matches_view(kept: &NewestCheckpoint, view: &CatalogView) -> bool {
     let (copied, expected) = (kept.catalog.view(), view.with_only(view.blocks()));
     (copied.block_count(), copied.watermarks().collect::<Vec<_>>())
         == (expected.block_count(), expected.watermarks().collect())

@@ -1,4 +1,4 @@
-//! The leader's part of compaction: plans merges, claims their inputs, and commits their results.
+//! The leader's part of compaction: plans merges, reserves their inputs, and commits their results.
 
 use std::collections::{HashSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ impl std::fmt::Debug for CompactorOptions {
     }
 }
 
-/// Plans and commits merges. May be shared: a block is never claimed twice.
+/// Plans and commits merges. May be shared: a block is never reserved twice.
 #[derive(Debug)]
 pub struct Compactor {
     options: CompactorOptions,
@@ -65,7 +65,7 @@ pub struct Compactor {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The merges of the last plan that have not been claimed.
+    /// The merges of the last plan that have not been reserved.
     planned: VecDeque<Job>,
     busy: HashSet<BlockId>,
     backoff: Backoff,
@@ -88,20 +88,20 @@ impl State {
     }
 }
 
-/// An exclusive claim on a job within this node. Released on drop.
+/// An exclusive reservation of a job within this node. Released on drop.
 #[derive(Debug)]
-pub struct Claim {
+pub struct MergeReservation {
     job: Job,
     state: Arc<Mutex<State>>,
 }
 
-impl Claim {
+impl MergeReservation {
     pub fn job(&self) -> &Job {
         &self.job
     }
 }
 
-impl Drop for Claim {
+impl Drop for MergeReservation {
     fn drop(&mut self) {
         let mut state = self.state.lock();
         for input in &self.job.inputs {
@@ -140,10 +140,10 @@ impl Compactor {
     }
 
     /// Lists the merges that are due, round-robin over tenants, in place of the last plan. Visits every block. Returns
-    /// the backlog, which is also a metric: the blocks that are planned, postponed, claimed or backing off.
+    /// the backlog, which is also a metric: the blocks that are planned, postponed, reserved or backing off.
     pub fn plan(&self) -> u64 {
         let (catalog, now) = (&self.options.catalog, self.options.clock.monotonic());
-        // The claims are read before the view, so that a merge that ends in between is not planned again.
+        // The reservations are read before the view, so that a merge that ends in between is not planned again.
         let mut state = self.state.lock();
         let (mut taken, last_tenant) = (state.busy.clone(), state.last_tenant.clone());
         let (view, ring_now) = (catalog.view(), state.now(catalog.now().unix_nanos, now));
@@ -193,45 +193,45 @@ impl Compactor {
         !self.state.lock().planned.is_empty()
     }
 
-    /// Claims the next merge of the last plan whose inputs are still free.
-    pub fn next_planned(&self) -> Option<Claim> {
+    /// Reserves the next merge of the last plan whose inputs are still free.
+    pub fn next_planned(&self) -> Option<MergeReservation> {
         loop {
             let job = self.state.lock().planned.pop_front()?;
-            if let Some(claim) = self.claim_job(job) {
-                self.state.lock().last_tenant = Some(claim.job.tenant.clone());
-                return Some(claim);
+            if let Some(reservation) = self.reserve_job(job) {
+                self.state.lock().last_tenant = Some(reservation.job.tenant.clone());
+                return Some(reservation);
             }
         }
     }
 
-    /// Plans and claims the most urgent merge. For tools and tests; a node claims many merges from one plan.
-    pub fn next(&self) -> Option<Claim> {
+    /// Plans and reserves the most urgent merge. For tools and tests; a node reserves many merges from one plan.
+    pub fn next(&self) -> Option<MergeReservation> {
         self.plan();
         self.next_planned()
     }
 
-    /// Claims one block for a rewrite. `None` if the block is no longer in the catalog or is being merged.
-    pub fn claim(&self, block: BlockId) -> Option<Claim> {
+    /// Reserves one block for a rewrite. `None` if the block is no longer in the catalog or is being merged.
+    pub fn reserve(&self, block: BlockId) -> Option<MergeReservation> {
         let record = Arc::clone(self.options.catalog.view().block(block)?);
-        self.claim_job(Job {
+        self.reserve_job(Job {
             tenant: record.tenant.clone(),
             inputs: vec![record],
             settles: false,
         })
     }
 
-    /// Claims two blocks of one tenant for a merge that no plan has. The traces that they share with other blocks go into a seam,
+    /// Reserves two blocks of one tenant for a merge that no plan has. The traces that they share with other blocks go into a seam,
     /// so that joining those later does not rewrite these blocks again. `None` if one has left the catalog or is being merged.
-    pub fn claim_merge(&self, mut inputs: [Arc<BlockRecord>; 2]) -> Option<Claim> {
+    pub fn reserve_merge(&self, mut inputs: [Arc<BlockRecord>; 2]) -> Option<MergeReservation> {
         inputs.sort_by_key(|record| record.id);
-        self.claim_job(Job {
+        self.reserve_job(Job {
             tenant: inputs[0].tenant.clone(),
             inputs: inputs.into(),
             settles: true,
         })
     }
 
-    fn claim_job(&self, job: Job) -> Option<Claim> {
+    fn reserve_job(&self, job: Job) -> Option<MergeReservation> {
         let mut state = self.state.lock();
         let view = self.options.catalog.view();
         let is_free = |record: &Arc<BlockRecord>| view.block(record.id).is_some() && !state.busy.contains(&record.id);
@@ -240,15 +240,15 @@ impl Compactor {
         }
         state.busy.extend(job.inputs.iter().map(|record| record.id));
         let state = Arc::clone(&self.state);
-        Some(Claim { job, state })
+        Some(MergeReservation { job, state })
     }
 
-    /// Has `runner` merge the claimed blocks, and commits the result.
+    /// Has `runner` merge the reserved blocks, and commits the result.
     ///
     /// Errors: the inputs back off, and a later plan has them again. The garbage collector deletes any upload. Cancel:
     /// the same, without the backoff.
-    pub async fn merge(&self, claim: Claim, runner: &dyn JobRunner) -> Result<Outcome> {
-        let job = &claim.job;
+    pub async fn merge(&self, reservation: MergeReservation, runner: &dyn JobRunner) -> Result<Outcome> {
+        let job = &reservation.job;
         let mut results = 0;
         let done = match runner.run(job.spec()).await {
             Ok(JobOutput::Obsolete) => Ok(Outcome::Lost),
@@ -279,11 +279,11 @@ impl Compactor {
         done
     }
 
-    /// Commits the `output` of a rewrite of the claimed block. Returns the number of removed traces; `None` if nothing
+    /// Commits the `output` of a rewrite of the reserved block. Returns the number of removed traces; `None` if nothing
     /// changed. The caller checks its rules and safeguards first, because they may have changed since the job began.
     ///
     /// Errors, cancel: the garbage collector deletes the upload, unless the change was committed.
-    pub async fn commit_rewrite(&self, claim: Claim, output: JobOutput) -> Result<Option<u64>> {
+    pub async fn commit_rewrite(&self, reservation: MergeReservation, output: JobOutput) -> Result<Option<u64>> {
         let command = match output {
             JobOutput::Obsolete => return Ok(None),
             JobOutput::Change { command, .. } | JobOutput::Thinned { command, .. } => *command,
@@ -293,12 +293,12 @@ impl Compactor {
             Command::Delete { .. } => (0, self.options.catalog.change(command).await?.removed > 0),
             Command::Replace { records, .. } => {
                 let kept = records.iter().map(|record| record.traces).sum();
-                (kept, self.replace(&claim.job, command).await? != Outcome::Lost)
+                (kept, self.replace(&reservation.job, command).await? != Outcome::Lost)
             }
             _ => return Err(JobFailure::unexpected()),
         };
         count(&self.options.metrics.blocks_rewritten, is_done.into());
-        Ok(is_done.then_some(claim.job.inputs[0].traces.saturating_sub(kept)))
+        Ok(is_done.then_some(reservation.job.inputs[0].traces.saturating_sub(kept)))
     }
 
     async fn replace(&self, job: &Job, command: Command) -> Result<Outcome> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use block::{Block, BlockSummary, Clustering, MERGE_READS_IN_FLIGHT, Merge, MergeOptions, Separated, Separation};
+use block::{Block, BlockSummary, Clustering, MERGE_READS_IN_FLIGHT, Merge, MergeOptions, SeparatedSeam, Separation};
 use catalog::{BlockExtent, BlockRecord, CatalogView, Command, ObjectId, ObjectRecord, Settlement, Spread};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -78,7 +78,7 @@ struct Merged {
     file: ScratchFile,
     checksum: u64,
     summary: BlockSummary,
-    /// See [`Separated::traces`].
+    /// See [`SeparatedSeam::traces`].
     traces: BTreeSet<TraceId>,
 }
 
@@ -318,7 +318,7 @@ impl Merger {
                 Ok::<_, Error>(sink)
             };
             let alone = |(sink, summary)| {
-                vec![Separated {
+                vec![SeparatedSeam {
                     sink,
                     summary,
                     traces: BTreeSet::new(),
@@ -347,7 +347,7 @@ impl Merger {
                 files
                     .into_iter()
                     .zip(written)
-                    .map(|((object, file), Separated { sink, summary, traces })| {
+                    .map(|((object, file), SeparatedSeam { sink, summary, traces })| {
                         let checksum = file.finish(sink)?;
                         Ok(Merged {
                             object,

@@ -14,10 +14,10 @@
 //!   to be rewritten. So a closed window ends with its full blocks and a few others, each over four times the size of
 //!   the next smaller one.
 //!
-//! At high rates a window is divided by hash range ([`HashCell`]), and these rules apply to each cell. Otherwise every
+//! At high rates a window is divided by hash range ([`HashPartition`]), and these rules apply to each partition. Otherwise every
 //! flush would have to be compared with the Bloom filters of the whole cluster's last hour, instead of its shard's. A
 //! tenant that sends much stays divided. In a busy cluster the others are divided only while flushes are compared with
-//! the window; then the cells' remainders are merged with each other.
+//! the window; then the partitions' remainders are merged with each other.
 //!
 //! Blocks with split traces have further rules ([`settling`]).
 //!
@@ -39,8 +39,8 @@ use settings::CompactionSettings;
 use catalog::{BlockRecord, CatalogView};
 
 pub(super) use self::settling::SEAM_REACH_NANOS;
-use self::settling::Settling;
-use crate::compaction::hash_cell::{HashCell, depth_for, depth_of_shards};
+use self::settling::SettlementPlanner;
+use crate::compaction::hash_partition::{HashPartition, depth_for, depth_of_shards};
 use crate::jobs::JobSpec;
 
 /// Maximum number of spans per block. A trace lookup costs the same in a block of any size; with ten million spans a
@@ -59,11 +59,11 @@ const TINY_SPANS: u64 = 4 << 10;
 const WINDOW_SPANS: u64 = BLOCK_SPANS_MAX / 16;
 /// A tenant's retention covers at least this many windows, because a block is kept until its latest span expires.
 const WINDOWS_KEPT_MIN: u32 = 7;
-/// Blocks are divided into cells that each get at least this many spans in a window. The filters of a cell's hour then
+/// Blocks are divided into partitions that each get at least this many spans in a window. The filters of a partition's hour then
 /// take 16 to 32 MB at ten spans a trace, and its remainder is one block among five or more.
-const CELL_SPANS: u64 = 4 * BLOCK_SPANS_MAX;
-/// In a busy cluster a tenant's recent blocks are divided into cells of at least this many spans an hour.
-const RECENT_CELL_SPANS: u64 = 256 << 10;
+const PARTITION_SPANS: u64 = 4 * BLOCK_SPANS_MAX;
+/// In a busy cluster a tenant's recent blocks are divided into partitions of at least this many spans an hour.
+const RECENT_PARTITION_SPANS: u64 = 256 << 10;
 /// The longest compaction window.
 const WINDOW_NANOS_MAX: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 /// A window is closed this long after its end: flushes of its last spans are in the catalog by then.
@@ -85,7 +85,7 @@ pub struct Rules {
     pub block_spans_max: u64,
     /// Bytes of memory that the inputs of one merge may need together. Two blocks are merged in any case.
     pub input_memory: u64,
-    /// The depth of the cells into which a window is divided.
+    /// The depth of the partitions into which a window is divided.
     pub depth: u32,
     /// The same while new blocks are still compared with the window's, if that is deeper.
     pub recent_depth: u32,
@@ -177,11 +177,11 @@ impl Rules {
         };
         let depth_max = depth_of_shards(view);
         let of_all = view.tenants().map(|(tenant, _)| last_hour(tenant)).sum();
-        let recent_depth_max = depth_for(of_all, CELL_SPANS).min(depth_max);
+        let recent_depth_max = depth_for(of_all, PARTITION_SPANS).min(depth_max);
         let rules = view.tenants().map(|(tenant, blocks)| {
             let mut rules = self.for_tenant(blocks.iter(), retention_of(tenant));
             rules.depth = rules.depth.min(depth_max);
-            rules.recent_depth = depth_for(last_hour(tenant), RECENT_CELL_SPANS).min(recent_depth_max);
+            rules.recent_depth = depth_for(last_hour(tenant), RECENT_PARTITION_SPANS).min(recent_depth_max);
             (tenant, rules)
         });
         rules.collect()
@@ -204,7 +204,7 @@ impl Rules {
         }
         Self {
             window_nanos: self.window_nanos * length,
-            depth: depth_for(spans / windows, CELL_SPANS),
+            depth: depth_for(spans / windows, PARTITION_SPANS),
             ..*self
         }
     }
@@ -226,11 +226,11 @@ impl Rules {
         }
     }
 
-    /// The cell of a block in its `window`.
-    fn cell_of(&self, record: &BlockRecord, window: Window, now_unix_nanos: u64) -> HashCell {
+    /// The partition of a block in its `window`.
+    fn partition_of(&self, record: &BlockRecord, window: Window, now_unix_nanos: u64) -> HashPartition {
         let is_recent = !self.is_closed(window, now_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS));
         let depth = self.depth.max(if is_recent { self.recent_depth } else { 0 });
-        HashCell::of(record.extent.hashes, depth)
+        HashPartition::of(record.extent.hashes, depth)
     }
 
     /// A block's size in spans: its span count, or the count that its bytes correspond to if that is larger.
@@ -250,7 +250,7 @@ pub fn due<'a>(blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>, rules: &R
     due_except(blocks, &HashSet::new(), rules, now_unix_nanos).jobs
 }
 
-pub(super) struct Due {
+pub(super) struct DueMerges {
     pub(super) jobs: Vec<Job>,
     /// The number of blocks that are old enough for a merge, but wait for the tenant's next flush.
     pub(super) postponed: usize,
@@ -262,9 +262,9 @@ pub(super) fn due_except<'a>(
     taken: &HashSet<BlockId>,
     rules: &Rules,
     now_unix_nanos: u64,
-) -> Due {
+) -> DueMerges {
     let mut blocks: Vec<_> = blocks.into_iter().collect();
-    let settling = Settling::new(&blocks, rules, now_unix_nanos);
+    let settling = SettlementPlanner::new(&blocks, rules, now_unix_nanos);
     blocks.retain(|record| !taken.contains(&record.id));
     let postponed = blocks.iter().filter(|record| settling.is_postponed(record)).count();
     blocks.retain(|record| !settling.waits(record));
@@ -288,7 +288,7 @@ pub(super) fn due_except<'a>(
             settles,
         }
     });
-    Due {
+    DueMerges {
         jobs: jobs.collect(),
         postponed,
     }
@@ -296,7 +296,7 @@ pub(super) fn due_except<'a>(
 
 /// A block with its [`Rules::size`].
 #[derive(Debug, Clone, Copy)]
-struct Sized<'a> {
+struct BlockWithSize<'a> {
     size: u64,
     record: &'a Arc<BlockRecord>,
 }
@@ -305,7 +305,7 @@ fn windows<'a>(
     blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
     rules: &Rules,
     now_unix_nanos: u64,
-) -> BTreeMap<(Window, HashCell), Vec<Sized<'a>>> {
+) -> BTreeMap<(Window, HashPartition), Vec<BlockWithSize<'a>>> {
     let mut windows = BTreeMap::<_, Vec<_>>::new();
     let mut unthinned_days = BTreeSet::new();
     for record in blocks {
@@ -315,8 +315,11 @@ fn windows<'a>(
         let size = rules.size(record);
         if !rules.is_full(size) {
             let window = rules.window_of(record);
-            let cell = rules.cell_of(record, window, now_unix_nanos);
-            windows.entry((window, cell)).or_default().push(Sized { size, record });
+            let partition = rules.partition_of(record, window, now_unix_nanos);
+            windows
+                .entry((window, partition))
+                .or_default()
+                .push(BlockWithSize { size, record });
         }
     }
     windows.retain(|(window, _), _| !matches!(window, Window::Thinned(day) if unthinned_days.contains(day)));
@@ -326,13 +329,13 @@ fn windows<'a>(
 /// The inputs collected for one merge, within its limits.
 struct Inputs<'a, 'r> {
     rules: &'r Rules,
-    blocks: Vec<Sized<'a>>,
+    blocks: Vec<BlockWithSize<'a>>,
     size: u64,
     memory: u64,
 }
 
 impl<'a, 'r> Inputs<'a, 'r> {
-    fn of(first: Sized<'a>, rules: &'r Rules) -> Self {
+    fn of(first: BlockWithSize<'a>, rules: &'r Rules) -> Self {
         Self {
             rules,
             blocks: vec![first],
@@ -342,7 +345,7 @@ impl<'a, 'r> Inputs<'a, 'r> {
     }
 
     /// Adds a block if it fits. Two blocks that are not full always fit.
-    fn take(&mut self, next: Sized<'a>) -> bool {
+    fn take(&mut self, next: BlockWithSize<'a>) -> bool {
         let size = self.size + next.size;
         let memory = self.memory + input_memory(next.record);
         let is_pair = self.blocks.len() == 1;
@@ -367,7 +370,7 @@ fn input_memory(record: &BlockRecord) -> u64 {
 /// boundary would divide flushes of about that size, and twice as many would wait.
 ///
 /// A class is in time order. Neighbours hold the pieces of the same traces, and their merge leaves few blocks for a short range.
-fn size_classes(mut blocks: Vec<Sized<'_>>) -> Vec<Vec<Sized<'_>>> {
+fn size_classes(mut blocks: Vec<BlockWithSize<'_>>) -> Vec<Vec<BlockWithSize<'_>>> {
     blocks.sort_unstable_by_key(|block| block.size);
     let mut classes = Vec::new();
     while let Some(largest) = blocks.last() {
@@ -384,7 +387,7 @@ fn size_classes(mut blocks: Vec<Sized<'_>>) -> Vec<Vec<Sized<'_>>> {
     classes
 }
 
-fn jobs_of_closed<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>> {
+fn jobs_of_closed<'a>(blocks: Vec<BlockWithSize<'a>>, rules: &Rules) -> Vec<Vec<BlockWithSize<'a>>> {
     let mut jobs = Vec::new();
     let mut rest = size_classes(blocks).into_iter().flatten().peekable();
     while let Some(first) = rest.next() {
@@ -403,7 +406,7 @@ fn jobs_of_closed<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a
     jobs
 }
 
-fn jobs_of_open<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>> {
+fn jobs_of_open<'a>(blocks: Vec<BlockWithSize<'a>>, rules: &Rules) -> Vec<Vec<BlockWithSize<'a>>> {
     let mut jobs = Vec::new();
     for class in size_classes(blocks) {
         let mut rest = class.into_iter().peekable();

@@ -20,9 +20,9 @@ use crate::read::blocks::Blocks;
 
 async fn merge_all(compactor: &Compactor) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
-    while let Some(claim) = compactor.next() {
+    while let Some(reservation) = compactor.next() {
         assert!(outcomes.len() < 200, "the merges do not end");
-        outcomes.push(compactor.merge(claim, compactor.merger()).await.unwrap());
+        outcomes.push(compactor.merge(reservation, compactor.merger()).await.unwrap());
     }
     outcomes
 }
@@ -194,9 +194,12 @@ async fn of_two_compactors_one_wins_and_the_other_leaves_nothing() {
         fixture.compactor(settings(), "one"),
         fixture.compactor(settings(), "other"),
     );
-    let claims = (one.next().unwrap(), other.next().unwrap());
-    assert_eq!(claims.0.job(), claims.1.job());
-    let outcomes = tokio::join!(one.merge(claims.0, one.merger()), other.merge(claims.1, other.merger()));
+    let reservations = (one.next().unwrap(), other.next().unwrap());
+    assert_eq!(reservations.0.job(), reservations.1.job());
+    let outcomes = tokio::join!(
+        one.merge(reservations.0, one.merger()),
+        other.merge(reservations.1, other.merger())
+    );
     let lost = [&outcomes.0, &outcomes.1].map(|outcome| matches!(outcome, Ok(Outcome::Lost)));
     assert_eq!(lost.iter().filter(|lost| **lost).count(), 1, "{outcomes:?}");
     assert_eq!(fixture.view().block_count(), 1);
@@ -253,16 +256,19 @@ async fn a_lost_reply_is_looked_up_in_the_catalog() {
 }
 
 #[tokio::test]
-async fn retention_may_delete_an_input_of_a_claimed_merge() {
+async fn retention_may_delete_an_input_of_a_reserved_merge() {
     let fixture = Fixture::new();
     two_small_blocks(&fixture).await;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let claim = compactor.next().unwrap();
-    let ids = vec![claim.job().inputs[0].id];
+    let reservation = compactor.next().unwrap();
+    let ids = vec![reservation.job().inputs[0].id];
     let reason = DeleteReason::Retention;
-    // Retention deletes an input after the merge was claimed.
+    // Retention deletes an input after the merge was reserved.
     fixture.catalog.change(Command::Delete { ids, reason }).await.unwrap();
-    assert_eq!(compactor.merge(claim, compactor.merger()).await.unwrap(), Outcome::Lost);
+    assert_eq!(
+        compactor.merge(reservation, compactor.merger()).await.unwrap(),
+        Outcome::Lost
+    );
     assert_eq!(fixture.view().block_count(), 1, "a deleted input does not reappear");
     assert_eq!(fixture.objects().len(), 2);
 }
@@ -276,12 +282,12 @@ async fn a_result_is_deleted_only_when_provably_unreferenced() {
         fixture.compactor(settings(), "one"),
         fixture.compactor(settings(), "other"),
     );
-    let claims = (one.next().unwrap(), other.next().unwrap());
+    let reservations = (one.next().unwrap(), other.next().unwrap());
     // The second compactor has a stale view that lacks the first one's merge.
     let stale = fixture.view();
-    one.merge(claims.0, one.merger()).await.unwrap();
+    one.merge(reservations.0, one.merger()).await.unwrap();
     *fixture.catalog.stale.lock() = Some(stale);
-    let refused = other.merge(claims.1, other.merger()).await.unwrap_err();
+    let refused = other.merge(reservations.1, other.merger()).await.unwrap_err();
     assert_eq!(refused.kind(), crate::Kind::Fenced);
     assert_eq!(
         fixture.objects().len(),
@@ -385,7 +391,7 @@ async fn a_damaged_block_does_not_keep_its_neighbours_from_being_merged() {
 }
 
 #[tokio::test]
-async fn claims_are_exclusive_and_round_robin_over_tenants() {
+async fn reservations_are_exclusive_and_round_robin_over_tenants() {
     let fixture = Fixture::new();
     let names = ["a", "b", "c"].map(tenant);
     for window in 0..2 {
@@ -398,14 +404,17 @@ async fn claims_are_exclusive_and_round_robin_over_tenants() {
     }
     fixture.advance(4 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let mut claims = Vec::new();
+    let mut reservations = Vec::new();
     compactor.plan();
-    while let Some(claim) = compactor.next_planned() {
-        claims.push(claim);
+    while let Some(reservation) = compactor.next_planned() {
+        reservations.push(reservation);
     }
-    let claimed_tenants: Vec<_> = claims.iter().map(|claim| claim.job().tenant.as_str()).collect();
-    assert_eq!(claimed_tenants, ["a", "b", "c", "a", "b", "c"]);
-    claims.pop();
+    let reserved_tenants: Vec<_> = reservations
+        .iter()
+        .map(|reservation| reservation.job().tenant.as_str())
+        .collect();
+    assert_eq!(reserved_tenants, ["a", "b", "c", "a", "b", "c"]);
+    reservations.pop();
     assert_eq!(compactor.next().unwrap().job().tenant, names[2]);
     let off = CompactionSettings {
         enabled: false,
@@ -468,10 +477,10 @@ async fn a_merge_whose_inputs_were_replaced_meanwhile_uploads_nothing() {
     let fixture = Fixture::new();
     two_small_blocks(&fixture).await;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let claim = compactor.next().unwrap();
-    let (ids, reason) = (vec![claim.job().inputs[0].id], DeleteReason::Operator);
+    let reservation = compactor.next().unwrap();
+    let (ids, reason) = (vec![reservation.job().inputs[0].id], DeleteReason::Operator);
     fixture.inner.hold_reads.send_replace(true);
-    let mut run = Box::pin(compactor.merge(claim, compactor.merger()));
+    let mut run = Box::pin(compactor.merge(reservation, compactor.merger()));
     assert!(futures::poll!(run.as_mut()).is_pending());
     fixture.catalog.change(Command::Delete { ids, reason }).await.unwrap();
     fixture.inner.hold_reads.send_replace(false);
@@ -590,19 +599,19 @@ async fn run_steps(steps: Vec<Step>) {
                 before = after;
             }
             Step::Merge { by_one, by_other } => {
-                let claims = (
+                let reservations = (
                     by_one.then(|| compactors[0].next()),
                     by_other.then(|| compactors[1].next()),
                 );
-                let run = |n: usize, claim: Option<Option<Claim>>| {
+                let run = |n: usize, reservation: Option<Option<MergeReservation>>| {
                     let compactor = &compactors[n];
                     async move {
-                        if let Some(claim) = claim.flatten() {
-                            compactor.merge(claim, compactor.merger()).await.unwrap();
+                        if let Some(reservation) = reservation.flatten() {
+                            compactor.merge(reservation, compactor.merger()).await.unwrap();
                         }
                     }
                 };
-                tokio::join!(run(0, claims.0), run(1, claims.1));
+                tokio::join!(run(0, reservations.0), run(1, reservations.1));
             }
             Step::Wait { minutes } => fixture.advance(minutes * HOUR / 60),
             Step::Expire => {

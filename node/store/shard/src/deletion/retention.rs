@@ -37,7 +37,7 @@ use model::TenantId;
 use settings::RetentionSettings;
 
 pub use self::deletion::DELETES_IN_FLIGHT;
-pub use self::expiry::{Expired, expired};
+pub use self::expiry::{ExpiredBlocks, expired};
 use self::large_deletions::{LARGE_PART, LargeDrop};
 pub use self::safeguards::{Safeguard, Safeguards};
 use self::waits::{Cause, WaitKey};
@@ -137,7 +137,7 @@ impl Retention {
                 run.held = Some(safeguard);
                 return Ok(run);
             }
-            Ok(Expired { ids, left }) => {
+            Ok(ExpiredBlocks { ids, left }) => {
                 for ids in ids.chunks(BLOCKS_PER_COMMAND) {
                     let (ids, reason) = (ids.to_vec(), DeleteReason::Retention);
                     let change = self.catalog.change(Command::Delete { ids, reason }).await?;

@@ -2,7 +2,7 @@
 //! background job finds these, and queries and rules join them by its lists.
 //!
 //! ```text
-//! leader   blocks that arrived after the watermark ─► a job for each hash cell ─┐                      ┌► PutTraceIndex
+//! leader   blocks that arrived after the watermark ─► a job for each hash partition ─┐                 ┌► PutTraceIndex
 //! worker                            trace-id indexes, merged ─► repeated hashes ─► ids and times ─► a list
 //! ```
 //! Invariants:
@@ -20,16 +20,16 @@ mod progress;
 use std::sync::Arc;
 
 use block::long_traces::{LongTrace, LongTraceList};
-use catalog::{AHEAD_NANOS, BlockRecord, CatalogView, ObjectId, TraceIndexRecord};
+use catalog::{AHEAD_NANOS, BlockRecord, CatalogView, IndexKind, IndexRecord, ObjectId};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use hashbrown::HashMap;
 use model::{TenantId, TimeCoverage, TraceId};
 
-pub use self::planner::{LongTraceClaim, LongTracePlanner};
+pub use self::planner::{LongTracePlanner, LongTraceReservation};
 pub use self::progress::{OVERDUE, oldest_unjoined};
 use crate::error::{Error, Result};
 use crate::read::blocks::Blocks;
-use crate::read::cache::{Key, Kind, Stored};
+use crate::read::cache::{CatalogContents, Key, Kind};
 
 const LISTS_IN_FLIGHT: usize = 8;
 
@@ -132,7 +132,7 @@ impl Key for ListKey {
         list.memory_bytes()
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_object(self.0)
     }
 }
@@ -149,26 +149,34 @@ impl Key for UnionKey {
         long.traces.allocation_size() + long.traces.len() * 64 + size_of_val(&*long.times)
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         self.0.iter().all(|list| stored.has_object(*list))
     }
 }
 
 /// The lists that may have a trace with a part from this time on.
-fn lists_from<'a>(view: &'a CatalogView, tenant: &TenantId, from_unix_nanos: u64) -> Vec<&'a Arc<TraceIndexRecord>> {
-    let is_wanted = |list: &&Arc<TraceIndexRecord>| {
+fn lists_from<'a>(view: &'a CatalogView, tenant: &TenantId, from_unix_nanos: u64) -> Vec<&'a Arc<IndexRecord>> {
+    let is_wanted = |list: &&Arc<IndexRecord>| {
         length_of(list) > 0 && watermark_of(list).saturating_add(AHEAD_NANOS) >= from_unix_nanos
     };
     view.long_traces_of(tenant).filter(is_wanted).collect()
 }
 
 /// The number of traces and unread blocks in a list.
-fn length_of(list: &TraceIndexRecord) -> u32 {
-    list.blocks - 1
+fn length_of(list: &IndexRecord) -> u32 {
+    match list.kind {
+        IndexKind::LongTraces { length, .. } => length,
+        _ => 0,
+    }
 }
 
-fn watermark_of(list: &TraceIndexRecord) -> u64 {
-    list.entries
+fn watermark_of(list: &IndexRecord) -> u64 {
+    match list.kind {
+        IndexKind::LongTraces {
+            watermark_unix_nanos, ..
+        } => watermark_unix_nanos,
+        _ => 0,
+    }
 }
 
 impl Blocks {
@@ -206,7 +214,7 @@ impl Blocks {
         })
     }
 
-    async fn long_trace_list(&self, list: &TraceIndexRecord) -> Result<Arc<LongTraceList>> {
+    async fn long_trace_list(&self, list: &IndexRecord) -> Result<Arc<LongTraceList>> {
         let load = async {
             let path = self.store().path(&list.object.path).as_ref().into();
             let read = LongTraceList::read(&self.reader, &path, list.object.footer.offset, &list.tenant).await;

@@ -18,19 +18,19 @@ mod planner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use block::summary::rollup::{Directory, Listed};
+use block::summary::rollup::{Directory, RollupBlock};
 use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
-use catalog::{BlockRecord, CatalogView, ObjectId, ObjectRecord, TraceIndexRecord};
-use counts::{DAY_MINUTES, MINUTE_NANOS, Plan, Rolled};
+use catalog::{BlockRecord, CatalogView, IndexKind, IndexRecord, ObjectId, ObjectRecord};
+use counts::{DAY_MINUTES, MINUTE_NANOS, Plan, RollupLength};
 use futures::stream::{self, StreamExt as _};
 use hashbrown::HashMap;
 use model::{BlockId, TenantId};
 
 pub(crate) use self::planner::commit;
-pub use self::planner::{RollupClaim, RollupPlanner, discard};
+pub use self::planner::{RollupPlanner, RollupReservation, discard};
 use crate::error::Result;
 use crate::read::blocks::Blocks;
-use crate::read::cache::{Key, Kind, Stored};
+use crate::read::cache::{CatalogContents, Key, Kind};
 
 const HOUR_NANOS: u64 = 60 * MINUTE_NANOS;
 const DIRECTORIES_IN_FLIGHT: usize = 64;
@@ -45,7 +45,7 @@ struct Period {
 }
 
 impl Period {
-    fn of_block(record: &BlockRecord, rolled: Rolled) -> Self {
+    fn of_block(record: &BlockRecord, rolled: RollupLength) -> Self {
         let (hour, hours) = (record.ages_from_unix_nanos() / HOUR_NANOS, rolled.hours());
         Self {
             first_hour: hour - hour % u64::from(hours),
@@ -53,16 +53,26 @@ impl Period {
         }
     }
 
-    fn of_rollup(record: &TraceIndexRecord) -> Self {
-        Self {
-            first_hour: record.entries >> 16,
-            hours: u32::from(record.entries as u16),
+    /// Any other kind of record has an empty period, to which no block belongs.
+    fn of_rollup(record: &IndexRecord) -> Self {
+        match record.kind {
+            IndexKind::Rollup { first_hour, hours, .. } => Self {
+                first_hour,
+                hours: hours.into(),
+            },
+            _ => Self {
+                first_hour: 0,
+                hours: 0,
+            },
         }
     }
 
-    /// The [`TraceIndexRecord::entries`] of its rollup.
-    fn packed(self) -> u64 {
-        self.first_hour << 16 | u64::from(self.hours)
+    fn rollup_of(self, blocks: u32) -> IndexKind {
+        IndexKind::Rollup {
+            blocks,
+            first_hour: self.first_hour,
+            hours: u16::try_from(self.hours).expect("a period is an hour or a day"),
+        }
     }
 
     fn end_unix_nanos(self) -> u64 {
@@ -80,11 +90,11 @@ pub enum Need<'a> {
     /// Only [`Source::listed`].
     Directories,
     /// The inputs of a new rollup.
-    Inputs(Rolled),
+    Inputs(RollupLength),
 }
 
 impl Need<'_> {
-    fn is_fine_enough(self, rolled: Rolled) -> bool {
+    fn is_fine_enough(self, rolled: RollupLength) -> bool {
         match self {
             Self::Counts { plan, .. } => plan
                 .breakdowns
@@ -117,7 +127,7 @@ impl Need<'_> {
 pub struct Source {
     /// The wanted blocks that it counts; never empty.
     pub records: Vec<Arc<BlockRecord>>,
-    rollup: Option<Arc<TraceIndexRecord>>,
+    rollup: Option<Arc<IndexRecord>>,
     directory: Option<Arc<Directory>>,
 }
 
@@ -140,7 +150,7 @@ impl Source {
     }
 
     /// All blocks of a rollup; empty for a block.
-    pub fn listed(&self) -> &[Listed] {
+    pub fn listed(&self) -> &[RollupBlock] {
         self.directory.as_ref().map_or(&[], |directory| &directory.blocks)
     }
 
@@ -160,7 +170,7 @@ impl Key for DirectoryKey {
         size_of_val(directory.blocks.as_slice())
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_object(self.0)
     }
 }
@@ -188,7 +198,7 @@ impl Blocks {
     pub async fn cover(&self, view: &CatalogView, records: &[Arc<BlockRecord>], need: Need<'_>) -> Vec<Source> {
         let mut left: BTreeMap<BlockId, &Arc<BlockRecord>> = records.iter().map(|record| (record.id, record)).collect();
         let mut sources = Vec::new();
-        for rolled in [Rolled::Day, Rolled::Hour] {
+        for rolled in [RollupLength::Day, RollupLength::Hour] {
             if left.len() < 2 || !need.is_fine_enough(rolled) {
                 continue;
             }
@@ -199,7 +209,8 @@ impl Blocks {
             let mut opening = Vec::new();
             for rollup in view.rollups_of(&records[0].tenant) {
                 let count = wanted.get(&Period::of_rollup(rollup)).copied().unwrap_or(0);
-                if count >= 2.max(rollup.blocks as usize / WANTED_DIVISOR) && !self.damaged_rollups.is_damaged(rollup) {
+                if count >= 2.max(rollup.blocks() as usize / WANTED_DIVISOR) && !self.damaged_rollups.is_damaged(rollup)
+                {
                     opening.push(async move { (rollup, self.rollup_directory(&rollup.tenant, &rollup.object).await) });
                 }
             }
@@ -225,7 +236,7 @@ impl Blocks {
     }
 
     /// The entries that rollups have for these blocks of one tenant, and for some others.
-    pub async fn listed_in_rollups(&self, view: &CatalogView, records: &[Arc<BlockRecord>]) -> Vec<Listed> {
+    pub async fn listed_in_rollups(&self, view: &CatalogView, records: &[Arc<BlockRecord>]) -> Vec<RollupBlock> {
         let sources = Box::pin(self.cover(view, records, Need::Directories)).await;
         sources.iter().flat_map(Source::listed).copied().collect()
     }

@@ -12,7 +12,7 @@
 //! Invariants:
 //! - Indexes grow by doubling: a new index absorbs those that are not larger than itself. So a trace id is written
 //!   about once per doubling. It is read from its block once.
-//! - The indexes of a large tenant are divided by hash range ([`crate::compaction::hash_cell`]). A lookup reads only those of its
+//! - The indexes of a large tenant are divided by hash range ([`crate::compaction::hash_partition`]). A lookup reads only those of its
 //!   trace's range, and the ranges are built concurrently.
 //! - Memory holds only the trace ids of new blocks, however many traces the tenant has.
 //! - Concurrent indexers need no coordination: [`Command::PutTraceIndex`] is all or nothing.
@@ -29,7 +29,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use block::trace_index::ENTRIES_MAX;
-use catalog::{CatalogError, CatalogView, Command, ObjectId, TraceIndexRecord};
+use catalog::{CatalogError, CatalogView, Command, IndexRecord, ObjectId};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId};
@@ -37,7 +37,7 @@ use parking_lot::Mutex;
 
 pub use self::picker::{ExistingIndex, PlannedIndex, UNCOVERED_MAX, depth_of, entries, hashes_of, plan};
 use crate::cataloging::catalog_client::CatalogClient;
-use crate::compaction::hash_cell::HashCell;
+use crate::compaction::hash_partition::HashPartition;
 use crate::error::{Error, Result};
 use crate::housekeeping::{HousekeepingMetrics, count};
 use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, JobThreads};
@@ -87,23 +87,23 @@ pub struct IndexerState {
     /// The blocks of each index, as in [`crate::read::blocks::OpenIndex::sections`], so that a directory is read once. A
     /// damaged index has none.
     sections: HashMap<ObjectId, Vec<(ObjectId, u64)>>,
-    /// The indexes of the last plan that have not been claimed.
-    planned: VecDeque<(TenantId, HashCell, PlannedIndex)>,
-    busy: HashSet<(TenantId, HashCell)>,
+    /// The indexes of the last plan that have not been reserved.
+    planned: VecDeque<(TenantId, HashPartition, PlannedIndex)>,
+    busy: HashSet<(TenantId, HashPartition)>,
 }
 
-/// An exclusive claim on one cell of a tenant within this node. Released on drop.
+/// An exclusive reservation of one partition of a tenant within this node. Released on drop.
 #[derive(Debug)]
-pub struct IndexClaim {
+pub struct IndexReservation {
     pub tenant: TenantId,
-    cell: HashCell,
+    partition: HashPartition,
     index: PlannedIndex,
     state: Arc<Mutex<IndexerState>>,
 }
 
-impl Drop for IndexClaim {
+impl Drop for IndexReservation {
     fn drop(&mut self) {
-        self.state.lock().busy.remove(&(self.tenant.clone(), self.cell));
+        self.state.lock().busy.remove(&(self.tenant.clone(), self.partition));
     }
 }
 
@@ -118,7 +118,7 @@ impl Indexer {
     ///
     /// Errors: the directory of an index cannot be read; the other tenants are planned.
     pub async fn plan(&self) -> Result<()> {
-        // The claims are read before the view, so that an index that is committed in between is not planned again.
+        // The reservations are read before the view, so that an index that is committed in between is not planned again.
         let busy = self.state.lock().busy.clone();
         let view = self.catalog.view();
         let (mut tenants, mut outcome) = (Vec::new(), Ok(()));
@@ -132,9 +132,12 @@ impl Indexer {
         let planning = tokio::task::spawn_blocking(move || {
             let mut planned = Vec::new();
             for tenant in tenants {
-                let cells = indexer.plan_tenant(&view, &tenant).into_iter();
-                let free = cells.filter(|(cell, _)| !busy.contains(&(tenant.clone(), *cell)));
-                planned.extend(free.map(|(cell, index)| (tenant.clone(), cell, index)).enumerate());
+                let partitions = indexer.plan_tenant(&view, &tenant).into_iter();
+                let free = partitions.filter(|(partition, _)| !busy.contains(&(tenant.clone(), *partition)));
+                planned.extend(
+                    free.map(|(partition, index)| (tenant.clone(), partition, index))
+                        .enumerate(),
+                );
             }
             planned.sort_by_key(|(turn, _)| *turn);
             let mut state = indexer.state.lock();
@@ -160,43 +163,43 @@ impl Indexer {
         !self.state.lock().planned.is_empty()
     }
 
-    /// Claims the next index of the last plan.
-    pub fn next_planned(&self) -> Option<IndexClaim> {
-        let (tenant, cell, index) = self.state.lock().planned.pop_front()?;
-        Some(self.claim(tenant, cell, index))
+    /// Reserves the next index of the last plan.
+    pub fn next_planned(&self) -> Option<IndexReservation> {
+        let (tenant, partition, index) = self.state.lock().planned.pop_front()?;
+        Some(self.reserve(tenant, partition, index))
     }
 
-    /// Has `runner` build the claimed index, and commits it.
+    /// Has `runner` build the reserved index, and commits it.
     ///
     /// Errors: nothing has changed; an orphan object may be left. Cancel: the same.
-    pub async fn index(&self, claim: IndexClaim, runner: &dyn JobRunner) -> Result<Outcome> {
+    pub async fn index(&self, reservation: IndexReservation, runner: &dyn JobRunner) -> Result<Outcome> {
         let job = JobSpec::Index {
-            tenant: claim.tenant.clone(),
-            old: claim.index.old.clone(),
-            blocks: claim.index.blocks.iter().map(|record| record.id).collect(),
+            tenant: reservation.tenant.clone(),
+            old: reservation.index.old.clone(),
+            blocks: reservation.index.blocks.iter().map(|record| record.id).collect(),
         };
         let output = runner.run(job).await;
-        self.commit(&claim, output).await
+        self.commit(&reservation, output).await
     }
 
     /// Plans, builds and commits one index of a tenant, on this node and without a lease. For tools and tests.
     pub async fn run(&self, tenant: &TenantId) -> Result<Outcome> {
         let view = self.catalog.view();
         self.read_directories(&view, tenant).await?;
-        let Some((cell, index)) = self.plan_tenant(&view, tenant).pop() else {
+        let Some((partition, index)) = self.plan_tenant(&view, tenant).pop() else {
             return Ok(Outcome::Nothing);
         };
         let blocks: Vec<_> = index.blocks.iter().map(|record| record.id).collect();
-        let claim = self.claim(tenant.clone(), cell, index);
-        let output = self.build(tenant, claim.index.old.clone(), &blocks).await;
-        self.commit(&claim, output).await
+        let reservation = self.reserve(tenant.clone(), partition, index);
+        let output = self.build(tenant, reservation.index.old.clone(), &blocks).await;
+        self.commit(&reservation, output).await
     }
 
-    fn claim(&self, tenant: TenantId, cell: HashCell, index: PlannedIndex) -> IndexClaim {
-        self.state.lock().busy.insert((tenant.clone(), cell));
-        IndexClaim {
+    fn reserve(&self, tenant: TenantId, partition: HashPartition, index: PlannedIndex) -> IndexReservation {
+        self.state.lock().busy.insert((tenant.clone(), partition));
+        IndexReservation {
             tenant,
-            cell,
+            partition,
             index,
             state: Arc::clone(&self.state),
         }
@@ -208,14 +211,14 @@ impl Indexer {
 
     /// Learns the blocks of the tenant's indexes that are new to this node.
     async fn read_directories(&self, view: &CatalogView, tenant: &TenantId) -> Result<()> {
-        let is_new = |record: &&Arc<TraceIndexRecord>| !self.state.lock().sections.contains_key(&record.object.id);
+        let is_new = |record: &&Arc<IndexRecord>| !self.state.lock().sections.contains_key(&record.object.id);
         let new = view.trace_indexes_of(tenant).filter(is_new);
         let reading: Vec<_> = new.map(|record| self.read_directory(record)).collect();
         let reading = stream::iter(reading).buffer_unordered(DIRECTORIES_IN_FLIGHT);
         reading.try_collect().await
     }
 
-    async fn read_directory(&self, record: &TraceIndexRecord) -> Result<()> {
+    async fn read_directory(&self, record: &IndexRecord) -> Result<()> {
         match self.blocks.open_index(record).await {
             Ok(index) => {
                 _ = self
@@ -231,7 +234,7 @@ impl Indexer {
     }
 
     /// A damaged index covers nothing, so the next plan drops it and indexes its blocks again.
-    fn mark_damaged(&self, record: &TraceIndexRecord, error: &Error) {
+    fn mark_damaged(&self, record: &IndexRecord, error: &Error) {
         tracing::error!(
             error = error as &dyn std::error::Error,
             "a trace index is damaged; it is replaced"
@@ -239,7 +242,7 @@ impl Indexer {
         self.state.lock().sections.insert(record.object.id, Vec::new());
     }
 
-    fn plan_tenant(&self, view: &CatalogView, tenant: &TenantId) -> Vec<(HashCell, PlannedIndex)> {
+    fn plan_tenant(&self, view: &CatalogView, tenant: &TenantId) -> Vec<(HashPartition, PlannedIndex)> {
         let (mut indexes, mut position_of) = (Vec::new(), HashMap::new());
         for record in view.trace_indexes_of(tenant) {
             let (object, blocks) = (record.object.id, Vec::new());
@@ -259,7 +262,7 @@ impl Indexer {
         plan(uncovered, indexes, depth_of(view, tenant), self.new_entries_max())
     }
 
-    async fn commit(&self, claim: &IndexClaim, output: Result<JobOutput>) -> Result<Outcome> {
+    async fn commit(&self, reservation: &IndexReservation, output: Result<JobOutput>) -> Result<Outcome> {
         let command = match output {
             Ok(JobOutput::Change { command, damaged }) => {
                 self.state.lock().damaged.extend(damaged);
@@ -271,10 +274,10 @@ impl Indexer {
             }
             Err(error) => {
                 let view = self.catalog.view();
-                let is_damaged = |index: &&Arc<TraceIndexRecord>| {
+                let is_damaged = |index: &&Arc<IndexRecord>| {
                     error.damaged_object() == Some(self.store.path(&index.object.path).as_ref())
                 };
-                if let Some(index) = view.trace_indexes_of(&claim.tenant).find(is_damaged) {
+                if let Some(index) = view.trace_indexes_of(&reservation.tenant).find(is_damaged) {
                     self.mark_damaged(index, &error);
                 }
                 return Err(error);
@@ -286,7 +289,7 @@ impl Indexer {
         let (replaced, object) = (old.len(), new.as_ref().map(|new| new.object.id));
         let outcome = match new {
             Some(new) => Outcome::Indexed {
-                blocks: new.blocks as usize,
+                blocks: new.blocks() as usize,
                 replaced,
             },
             None if replaced == 0 => return Ok(Outcome::Nothing),

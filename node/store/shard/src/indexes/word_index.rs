@@ -1,5 +1,5 @@
 //! Keeps word indexes ([`block::word_index`]) over all blocks of a tenant. They take the path of trace-id indexes through jobs
-//! and the catalog, but have no cells, because a word may be in any trace.
+//! and the catalog, but have no partitions, because a word may be in any trace.
 //!
 //! ```text
 //! leader   directories ─► picker ─┐                                                  ┌► PutTraceIndex{old, new}
@@ -25,7 +25,7 @@ use model::{BlockId, TenantId};
 use parking_lot::Mutex;
 
 pub use self::deferral::without_deferred;
-pub use self::picker::{Existing, Planned, plan};
+pub use self::picker::{ExistingWordIndex, WordIndexJob, plan};
 pub use self::pruning::Pruning;
 use crate::cataloging::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
@@ -46,20 +46,20 @@ struct State {
     covered: HashMap<ObjectId, Arc<[CoveredBlock]>>,
     /// Blocks that could not be read.
     damaged: HashSet<BlockId>,
-    planned: VecDeque<(TenantId, Planned)>,
+    planned: VecDeque<(TenantId, WordIndexJob)>,
     /// The blocks and indexes of running jobs.
     busy: HashSet<BlockId>,
 }
 
-/// An exclusive claim on a job's inputs within this node. Released on drop.
+/// An exclusive reservation of a job's inputs within this node. Released on drop.
 #[derive(Debug)]
-pub struct WordClaim {
+pub struct WordReservation {
     pub tenant: TenantId,
-    planned: Planned,
+    planned: WordIndexJob,
     state: Arc<Mutex<State>>,
 }
 
-impl Drop for WordClaim {
+impl Drop for WordReservation {
     fn drop(&mut self) {
         let mut state = self.state.lock();
         self.planned.inputs().for_each(|id| _ = state.busy.remove(&id));
@@ -76,7 +76,7 @@ impl WordIndexer {
     ///
     /// Errors: the directory of an index cannot be read; the other tenants are planned.
     pub async fn plan(&self) -> Result<()> {
-        // The claims are read before the view, so that an index that is committed in between is not planned again.
+        // The reservations are read before the view, so that an index that is committed in between is not planned again.
         let busy = self.state.lock().busy.clone();
         let view = self.indexer.catalog.view();
         let (mut planned, mut outcome) = (Vec::new(), Ok(()));
@@ -102,7 +102,7 @@ impl WordIndexer {
         view: &CatalogView,
         tenant: &TenantId,
         busy: &HashSet<BlockId>,
-    ) -> Result<Vec<Planned>> {
+    ) -> Result<Vec<WordIndexJob>> {
         let Indexer { blocks, catalog, .. } = &self.indexer;
         let (mut existing, mut taken) = (Vec::new(), self.state.lock().damaged.clone());
         for object in Vec::from_iter(view.word_indexes_of(tenant).map(|record| &record.object)) {
@@ -118,7 +118,7 @@ impl WordIndexer {
             };
             taken.extend(covered.iter().map(|block| block.id));
             if !busy.contains(&object.id.0) {
-                existing.push(Existing::new(object.id, object.bytes, &covered, |id| {
+                existing.push(ExistingWordIndex::new(object.id, object.bytes, &covered, |id| {
                     view.block(id).is_some()
                 }));
             }
@@ -150,21 +150,21 @@ impl WordIndexer {
         !self.state.lock().planned.is_empty()
     }
 
-    /// Claims the next job of the last plan.
-    pub fn next_planned(&self) -> Option<WordClaim> {
+    /// Reserves the next job of the last plan.
+    pub fn next_planned(&self) -> Option<WordReservation> {
         let mut state = self.state.lock();
         let (tenant, planned) = state.planned.pop_front()?;
         state.busy.extend(planned.inputs());
         let state = Arc::clone(&self.state);
-        Some(WordClaim { tenant, planned, state })
+        Some(WordReservation { tenant, planned, state })
     }
 
-    /// Has `runner` build the claimed index, and commits it.
+    /// Has `runner` build the reserved index, and commits it.
     ///
     /// Errors, cancel: nothing has changed; an orphan object may be left.
-    pub async fn index(&self, claim: WordClaim, runner: &dyn JobRunner) -> Result<()> {
+    pub async fn index(&self, reservation: WordReservation, runner: &dyn JobRunner) -> Result<()> {
         let Indexer { catalog, metrics, .. } = &self.indexer;
-        let (is_written, damaged) = run(&**catalog, runner, &claim.tenant, claim.planned.clone()).await?;
+        let (is_written, damaged) = run(&**catalog, runner, &reservation.tenant, reservation.planned.clone()).await?;
         self.state.lock().damaged.extend(damaged);
         count(&metrics.trace_indexes_written, is_written.into());
         Ok(())
@@ -178,7 +178,7 @@ pub async fn rewrite(
     tenant: &TenantId,
     index: ObjectId,
 ) -> Result<()> {
-    let job = Planned::Write {
+    let job = WordIndexJob::Write {
         old: vec![index],
         blocks: Vec::new(),
     };
@@ -190,12 +190,12 @@ async fn run(
     catalog: &dyn CatalogClient,
     runner: &dyn JobRunner,
     tenant: &TenantId,
-    job: Planned,
+    job: WordIndexJob,
 ) -> Result<(bool, Vec<BlockId>)> {
     let tenant = tenant.clone();
     let output = match job {
-        Planned::Drop(old) => JobOutput::change(Command::PutTraceIndex { tenant, old, new: None }),
-        Planned::Write { old, blocks } => runner.run(JobSpec::IndexWords { tenant, old, blocks }).await?,
+        WordIndexJob::Drop(old) => JobOutput::change(Command::PutTraceIndex { tenant, old, new: None }),
+        WordIndexJob::Write { old, blocks } => runner.run(JobSpec::IndexWords { tenant, old, blocks }).await?,
     };
     let (command, damaged) = match output {
         JobOutput::Change { command, damaged } => (*command, damaged),

@@ -14,17 +14,17 @@ use prost::Message;
 
 use super::{JobFailure, JobOutput, JobSpec, LeaseRequest, LeaseResponse};
 use crate::error::Kind;
-use crate::store::transfer::{Fault, Mended};
+use crate::store::transfer::{Fault, MendOutcome};
 
 const FORMAT: u8 = 1;
 /// A failure names its kind by the position in this list.
 const KINDS: [Kind; 4] = [Kind::Unavailable, Kind::Corrupt, Kind::Fenced, Kind::Internal];
-const MENDED: [Mended; 5] = [
-    Mended::WasIntact,
-    Mended::Copied,
-    Mended::Failed(Fault::Missing),
-    Mended::Failed(Fault::Damaged),
-    Mended::Failed(Fault::Archived),
+const MENDED: [MendOutcome; 5] = [
+    MendOutcome::WasIntact,
+    MendOutcome::Copied,
+    MendOutcome::Failed(Fault::Missing),
+    MendOutcome::Failed(Fault::Damaged),
+    MendOutcome::Failed(Fault::Archived),
 ];
 
 type Result<T> = std::result::Result<T, DecodeError>;
@@ -262,9 +262,9 @@ fn required<T>(field: Option<T>) -> Result<T> {
     field.ok_or(DecodeError::Missing("a field of a job"))
 }
 
-type Held = std::result::Result<Vec<TraceId>, String>;
+type HeldTraces = std::result::Result<Vec<TraceId>, String>;
 
-fn put_held(blocks: &[Held]) -> Vec<u8> {
+fn put_held(blocks: &[HeldTraces]) -> Vec<u8> {
     let mut out = Vec::new();
     for held in blocks {
         match held {
@@ -275,7 +275,7 @@ fn put_held(blocks: &[Held]) -> Vec<u8> {
     out
 }
 
-fn get_held(fields: &[u8]) -> Result<Vec<Held>> {
+fn get_held(fields: &[u8]) -> Result<Vec<HeldTraces>> {
     let mut blocks = Vec::new();
     each_field(fields, |entry| {
         match entry.number {
@@ -289,10 +289,10 @@ fn get_held(fields: &[u8]) -> Result<Vec<Held>> {
 }
 
 /// An item is a position in [`MENDED`].
-fn put_mended(objects: &[Mended]) -> Vec<u8> {
+fn put_mended(objects: &[MendOutcome]) -> Vec<u8> {
     let mut out = Vec::new();
     for mended in objects {
-        if let Mended::Failed(Fault::Unreadable(error)) = mended {
+        if let MendOutcome::Failed(Fault::Unreadable(error)) = mended {
             write_bytes(&mut out, 3, error.as_bytes());
         } else {
             let position = MENDED.iter().position(|listed| listed == mended);
@@ -302,7 +302,7 @@ fn put_mended(objects: &[Mended]) -> Vec<u8> {
     out
 }
 
-fn get_mended(fields: &[u8]) -> Result<Vec<Mended>> {
+fn get_mended(fields: &[u8]) -> Result<Vec<MendOutcome>> {
     let mut objects = Vec::new();
     each_field(fields, |entry| {
         match entry.number {
@@ -312,7 +312,7 @@ fn get_mended(fields: &[u8]) -> Result<Vec<Mended>> {
                     .and_then(|at| MENDED.into_iter().nth(at));
                 objects.push(listed.ok_or(DecodeError::OutOfRange("state of an object"))?);
             }
-            3 => objects.push(Mended::Failed(Fault::Unreadable(get_text(entry)?.to_string()))),
+            3 => objects.push(MendOutcome::Failed(Fault::Unreadable(get_text(entry)?.to_string()))),
             _ => {}
         }
         Ok(())

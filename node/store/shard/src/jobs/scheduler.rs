@@ -87,7 +87,7 @@ impl Scheduler {
         })
     }
 
-    /// Waits for a free slot. A caller that reserves before it chooses a job claims no blocks while it waits.
+    /// Waits for a free slot. A caller that takes its slot before it chooses a job holds no blocks while it waits.
     pub async fn reserve(self: &Arc<Self>) -> Slot {
         let _turn = self.turn.lock().await;
         loop {

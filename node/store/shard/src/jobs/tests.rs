@@ -247,9 +247,9 @@ fn a_repair_and_its_result_round_trip() {
         Fault::Damaged,
         Fault::Archived,
     ];
-    let mended = [Mended::WasIntact, Mended::Copied]
+    let mended = [MendOutcome::WasIntact, MendOutcome::Copied]
         .into_iter()
-        .chain(faults.map(Mended::Failed));
+        .chain(faults.map(MendOutcome::Failed));
     let done = LeaseResponse::Done(JobOutput::Repaired(mended.collect()));
     assert_eq!(LeaseResponse::decode(&done.encode()).unwrap(), done);
 }

@@ -27,7 +27,7 @@ const EVICTED_MAX: usize = BATCHES_MAX;
 
 /// One batch in the deduplication set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seen {
+pub struct SeenBatch {
     /// Hash of tenant and decompressed request.
     pub hash: u128,
     /// The timestamp of the entry that stored the batch.
@@ -39,7 +39,7 @@ pub struct Seen {
 /// A batch that was evicted from the set.
 #[derive(Debug, Clone, Copy)]
 struct Evicted {
-    seen: Seen,
+    seen: SeenBatch,
     /// The index of the entry that evicted it.
     at: LogIndex,
 }
@@ -65,14 +65,14 @@ impl Drop for Share {
 pub struct Dedup {
     share: Share,
     set: HashSet<u128>,
-    order: VecDeque<Seen>,
+    order: VecDeque<SeenBatch>,
     /// Evicted batches in order of insertion and eviction; all are older than those in `order`.
     evicted: VecDeque<Evicted>,
 }
 
 impl Dedup {
     /// Rebuilds the set from a snapshot.
-    pub fn from_seen(seen: impl IntoIterator<Item = Seen>) -> Self {
+    pub fn from_seen(seen: impl IntoIterator<Item = SeenBatch>) -> Self {
         let order: VecDeque<_> = seen.into_iter().collect();
         let mut dedup = Self {
             set: order.iter().map(|seen| seen.hash).collect(),
@@ -85,7 +85,7 @@ impl Dedup {
 
     fn account(&mut self) {
         let bytes = self.set.allocation_size()
-            + self.order.capacity() * size_of::<Seen>()
+            + self.order.capacity() * size_of::<SeenBatch>()
             + self.evicted.capacity() * size_of::<Evicted>();
         if bytes != self.share.0 {
             HEAP_BYTES.fetch_add(bytes, Ordering::Relaxed);
@@ -94,7 +94,7 @@ impl Dedup {
     }
 
     /// Adds a batch; returns whether it is new.
-    pub fn insert(&mut self, batch: Seen) -> bool {
+    pub fn insert(&mut self, batch: SeenBatch) -> bool {
         let window = u64::try_from(WINDOW.as_nanos()).unwrap_or(u64::MAX);
         let oldest = batch.stamped_unix_nanos.saturating_sub(window);
         while self.order.front().is_some_and(|seen| seen.stamped_unix_nanos < oldest) {
@@ -127,7 +127,7 @@ impl Dedup {
     }
 
     /// The set as it was after entry `index`, for a snapshot at that index.
-    pub fn up_to(&self, index: LogIndex) -> impl Iterator<Item = Seen> + '_ {
+    pub fn up_to(&self, index: LogIndex) -> impl Iterator<Item = SeenBatch> + '_ {
         let since = self.evicted.partition_point(|evicted| evicted.at <= index);
         let evicted_since = self.evicted.range(since..).map(|evicted| evicted.seen);
         evicted_since
@@ -146,8 +146,8 @@ impl Dedup {
 mod tests {
     use super::*;
 
-    fn seen(hash: u128, seconds: u64, index: u64) -> Seen {
-        Seen {
+    fn seen(hash: u128, seconds: u64, index: u64) -> SeenBatch {
+        SeenBatch {
             hash,
             stamped_unix_nanos: seconds * 1_000_000_000,
             index: LogIndex(index),
@@ -193,7 +193,7 @@ mod tests {
             flushed in 0usize..60,
         ) {
             let at = at.min(batches.len());
-            let batches: Vec<Seen> = (1..)
+            let batches: Vec<SeenBatch> = (1..)
                 .zip(&batches)
                 .map(|(index, (hash, seconds))| seen(u128::from(*hash), 1000 + seconds, index))
                 .collect();

@@ -530,7 +530,7 @@ mod tests {
     use model::proto;
 
     use super::*;
-    use crate::live::span_counter::Uncounted;
+    use crate::live::span_counter::RowsToCount;
 
     fn span(trace: u8, id: u8) -> Vec<u8> {
         let mut out = Vec::new();
@@ -638,7 +638,7 @@ mod tests {
             true
         }
 
-        fn count(&self, _: &TenantId, _: &HeadChunk, _: &[Uncounted]) {
+        fn count(&self, _: &TenantId, _: &HeadChunk, _: &[RowsToCount]) {
             self.begun.wait();
             for _ in 0..1000 {
                 std::thread::yield_now();

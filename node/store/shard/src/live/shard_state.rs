@@ -38,10 +38,10 @@ use wire::frame::{Contents, Entry, EntryBody, EntryReader, SubBatch, SubBatchHea
 pub use self::cuts::CutOutcome;
 use crate::error::{CommandError, Result, StaleCatalog};
 use crate::live::command::ShardCommand;
-use crate::live::dedup::{Dedup, Seen};
+use crate::live::dedup::{Dedup, SeenBatch};
 use crate::live::entry_streams::EntryStreams;
 use crate::live::head::{DeferredAppend, Head, HeadChunk, Tail};
-use crate::live::span_counter::{SpanCounter, Uncounted};
+use crate::live::span_counter::{RowsToCount, SpanCounter};
 
 /// The limits and services that a node gives its shards.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ impl std::fmt::Debug for ShardOptions {
 
 /// The result of applying one entry of spans.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Appended {
+pub struct AppendResult {
     /// Sub-batches that were new.
     pub stored: u32,
     /// Sub-batches that were duplicates.
@@ -192,7 +192,7 @@ impl Shard {
     /// memory.
     ///
     /// Errors: the entry is malformed; nothing is applied.
-    pub fn apply(&self, index: LogIndex, command: &Bytes, hint: Option<&[SubBatch]>) -> Result<Appended> {
+    pub fn apply(&self, index: LogIndex, command: &Bytes, hint: Option<&[SubBatch]>) -> Result<AppendResult> {
         let counter = self
             .head
             .counter()
@@ -201,7 +201,7 @@ impl Shard {
     }
 
     /// Applies an entry that this node proposed: its spans are counted here.
-    pub fn apply_own(&self, index: LogIndex, command: &Bytes, hint: Option<&[SubBatch]>) -> Result<Appended> {
+    pub fn apply_own(&self, index: LogIndex, command: &Bytes, hint: Option<&[SubBatch]>) -> Result<AppendResult> {
         self.apply_entry(index, command, hint, self.head.counter())
     }
 
@@ -211,7 +211,7 @@ impl Shard {
         command: &Bytes,
         hint: Option<&[SubBatch]>,
         counter: Option<&dyn SpanCounter>,
-    ) -> Result<Appended> {
+    ) -> Result<AppendResult> {
         match ShardCommand::decode(command)? {
             ShardCommand::Append {
                 stamped_unix_nanos,
@@ -230,13 +230,13 @@ impl Shard {
                 let flushed = state.flushed;
                 state.dedup.trim_evicted(flushed);
                 Self::advance_applied(&mut state, index);
-                Ok(Appended::default())
+                Ok(AppendResult::default())
             }
             ShardCommand::Seal { epoch: _ } => {
                 let mut state = self.state.lock();
                 state.sealed.get_or_insert(index);
                 Self::advance_applied(&mut state, index);
-                Ok(Appended::default())
+                Ok(AppendResult::default())
             }
         }
     }
@@ -255,10 +255,10 @@ impl Shard {
         entry: &Bytes,
         hint: Option<&[SubBatch]>,
         counter: Option<&dyn SpanCounter>,
-    ) -> Result<Appended> {
+    ) -> Result<AppendResult> {
         let decoded = Entry::decode(entry)?;
         let mut state = self.state.lock();
-        let mut outcome = Appended::default();
+        let mut outcome = AppendResult::default();
         if !state.accepts(index) {
             Self::advance_applied(&mut state, index);
             outcome.is_sealed = true;
@@ -275,7 +275,7 @@ impl Shard {
             .headers()
             .iter()
             .map(|header| {
-                state.dedup.insert(Seen {
+                state.dedup.insert(SeenBatch {
                     hash: header.hash.0,
                     stamped_unix_nanos: stamp,
                     index,
@@ -320,7 +320,7 @@ impl Shard {
         parts: impl Iterator<Item = Result<(&'a SubBatchHeader, Contents<'a>), wire::Error>>,
         new: &[bool],
         counter: Option<&dyn SpanCounter>,
-        outcome: &mut Appended,
+        outcome: &mut AppendResult,
     ) -> Result<()> {
         for (part, is_new) in parts.zip(new) {
             let (header, contents) = part?;
@@ -380,7 +380,7 @@ impl Shard {
             if *is_new && counter.is_on(&header.tenant) {
                 let mut table = SpanTable::new();
                 let rows = 0..append_contents(&mut table, &contents)?;
-                let uncounted = [Uncounted { rows, arrived }];
+                let uncounted = [RowsToCount { rows, arrived }];
                 counter.count(&header.tenant, &HeadChunk::detached(table), &uncounted);
             }
         }
@@ -461,7 +461,7 @@ impl Shard {
                     .counter()
                     .filter(|_| seeded_bugs::is(SeededBug::CountsReadBack));
                 let body = state.replay.open(&decoded)?;
-                self.fill_head(index, body.sub_batches(), &new, counter, &mut Appended::default())?;
+                self.fill_head(index, body.sub_batches(), &new, counter, &mut AppendResult::default())?;
             }
             state.tail.log_bytes += entry.len() as u64;
             state.tail.since.get_or_insert_with(|| self.options.clock.monotonic());

@@ -18,7 +18,7 @@ pub trait SpanCounter: std::fmt::Debug + Send + Sync {
     fn is_on(&self, tenant: &TenantId) -> bool;
 
     /// Counts rows of one table. No row is passed twice.
-    fn count(&self, tenant: &TenantId, chunk: &HeadChunk, rows: &[Uncounted]);
+    fn count(&self, tenant: &TenantId, chunk: &HeadChunk, rows: &[RowsToCount]);
 
     /// Called when another node leads the shard: the remaining spans of its traces will not arrive here.
     fn on_leadership_lost(&self);
@@ -26,7 +26,7 @@ pub trait SpanCounter: std::fmt::Debug + Send + Sync {
 
 /// Rows that are to be counted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Uncounted {
+pub struct RowsToCount {
     pub rows: Range<u32>,
     /// The arrival time of the first row, on the monotonic clock.
     pub arrived: Duration,
@@ -37,7 +37,7 @@ const COALESCE_WINDOW: Duration = Duration::from_millis(500);
 
 /// Row ranges that are still to be counted, in order.
 #[derive(Debug, Default)]
-pub(crate) struct UncountedRows(Vec<Uncounted>);
+pub(crate) struct UncountedRows(Vec<RowsToCount>);
 
 impl UncountedRows {
     pub(crate) fn push(&mut self, rows: Range<u32>, arrived: Duration) {
@@ -48,11 +48,11 @@ impl UncountedRows {
             Some(last) if last.rows.end == rows.start && arrived.saturating_sub(last.arrived) < COALESCE_WINDOW => {
                 last.rows.end = rows.end;
             }
-            _ => self.0.push(Uncounted { rows, arrived }),
+            _ => self.0.push(RowsToCount { rows, arrived }),
         }
     }
 
-    pub(crate) fn take(&mut self) -> Vec<Uncounted> {
+    pub(crate) fn take(&mut self) -> Vec<RowsToCount> {
         std::mem::take(&mut self.0)
     }
 }

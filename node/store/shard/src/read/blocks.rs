@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use block::trace_index::{Place, TraceIndex};
 use block::word_index::WordIndex;
 use block::{Block, BlockIndex, RangeReader, SectionLocation, SectionSummary, TraceFilter};
-use catalog::{BlockRecord, CatalogView, ObjectId, ObjectRecord, TraceIndexRecord};
+use catalog::{BlockRecord, CatalogView, IndexRecord, ObjectId, ObjectRecord};
 use counts::TenantRules;
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId, TraceId};
@@ -26,7 +26,7 @@ use self::keys::{OpenBlockKey, TraceFilterKey, TraceIndexKey, WordIndexKey};
 use crate::error::{Error, Result};
 use crate::live::spool::{SpoolReader, SpooledBlock};
 use crate::read::aligned_reader::AlignedReader;
-use crate::read::cache::{Caches, Stored};
+use crate::read::cache::{Caches, CatalogContents};
 use crate::store::Store;
 use crate::store::range_cache::Objects;
 
@@ -253,7 +253,7 @@ impl Blocks {
     }
 
     /// Opens a trace-id index from the catalog: one read, or none if it is cached.
-    pub async fn open_index(&self, record: &TraceIndexRecord) -> Result<Arc<OpenIndex>> {
+    pub async fn open_index(&self, record: &IndexRecord) -> Result<Arc<OpenIndex>> {
         let load = async {
             let path = self.store.path(&record.object.path);
             let footer = record.object.footer;
@@ -521,7 +521,7 @@ impl Blocks {
     /// Evicts from all pools what was derived from blocks and objects that are not in the catalog. Returns the objects that are.
     pub fn keep_only(&self, view: &CatalogView) -> Objects {
         let objects = Objects::named(view, &self.store);
-        let stored = Stored {
+        let stored = CatalogContents {
             view,
             objects: &objects,
         };

@@ -43,17 +43,17 @@ pub trait Key: Hash + Eq + Send + Sync + 'static {
     fn heap_bytes(&self, value: &Self::Value) -> usize;
 
     /// Whether all data from which the entry was derived is still stored.
-    fn is_current(&self, value: &Self::Value, stored: &Stored<'_>) -> bool;
+    fn is_current(&self, value: &Self::Value, stored: &CatalogContents<'_>) -> bool;
 }
 
 /// The blocks and objects that the catalog names.
 #[derive(Debug, Clone, Copy)]
-pub struct Stored<'a> {
+pub struct CatalogContents<'a> {
     pub view: &'a CatalogView,
     pub objects: &'a Objects,
 }
 
-impl Stored<'_> {
+impl CatalogContents<'_> {
     pub fn has_block(&self, id: BlockId) -> bool {
         self.view.block(id).is_some()
     }
@@ -84,7 +84,7 @@ struct Counters {
 trait AnyKey: Any + Send + Sync {
     fn hash_into(&self, state: &mut dyn Hasher);
     fn equals(&self, other: &dyn Any) -> bool;
-    fn keeps(&self, entry: &Entry, stored: &Stored<'_>) -> bool;
+    fn keeps(&self, entry: &Entry, stored: &CatalogContents<'_>) -> bool;
 }
 
 impl<K: Key> AnyKey for K {
@@ -96,7 +96,7 @@ impl<K: Key> AnyKey for K {
         other.downcast_ref() == Some(self)
     }
 
-    fn keeps(&self, entry: &Entry, stored: &Stored<'_>) -> bool {
+    fn keeps(&self, entry: &Entry, stored: &CatalogContents<'_>) -> bool {
         self.is_current(entry.value::<K>(), stored)
     }
 }
@@ -298,7 +298,7 @@ impl Caches {
 
     /// Evicts every entry that was derived from data that is no longer stored. A query that still reads such data loads it again, and
     /// the next call evicts that.
-    pub fn keep_only(&self, stored: &Stored<'_>) {
+    pub fn keep_only(&self, stored: &CatalogContents<'_>) {
         for pool in &self.pools {
             pool.retain(|key, entry| key.0.keeps(entry, stored));
         }
@@ -380,7 +380,7 @@ impl AnyKey for ReservationNumber {
         other.downcast_ref() == Some(self)
     }
 
-    fn keeps(&self, _: &Entry, _: &Stored<'_>) -> bool {
+    fn keeps(&self, _: &Entry, _: &CatalogContents<'_>) -> bool {
         true
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use block::RangeReader;
 use bytes::Bytes;
 
-use crate::read::cache::{Caches, Key, Kind, Stored};
+use crate::read::cache::{Caches, CatalogContents, Key, Kind};
 use crate::store::range_cache::{CACHED_RANGE_MAX, CachingReader, RangeStore};
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -28,7 +28,7 @@ impl Key for RangeKey {
         bytes.len()
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.objects.has(&self.object)
     }
 }
@@ -161,7 +161,7 @@ mod tests {
             .for_each(|(object, range)| {
                 read_one(&cache, object, range);
             });
-        cache.ranges.0.keep_only(&Stored {
+        cache.ranges.0.keep_only(&CatalogContents {
             view: catalog::Catalog::new().view(),
             objects: &["a"].into_iter().collect(),
         });

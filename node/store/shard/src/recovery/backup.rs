@@ -44,7 +44,7 @@ pub use self::expiry::trusted_expiry_time;
 pub use self::holds::Hold;
 use self::index::Index;
 pub use self::registration::Registration;
-pub use self::run::{Completed, Run, Source};
+pub use self::run::{CompletedBackup, Run, Source};
 pub use self::snapshot::{Contents, Snapshot};
 pub use self::verification::{Defect, Verification};
 use crate::cataloging::catalog_checkpoint::Root;

@@ -39,7 +39,7 @@ use model::{BlockId, Generation};
 use object_store::ObjectMeta;
 use twox_hash::XxHash3_64;
 
-use crate::cataloging::catalog_checkpoint::{self, Newest};
+use crate::cataloging::catalog_checkpoint::{self, NewestCheckpoint};
 use crate::error::{Error, Result};
 use crate::flush::record_of_section;
 use crate::recovery::fsck::read_block;
@@ -256,7 +256,7 @@ async fn read_root_and_confirm(
     options: RebuildOptions,
     confirmation: Confirmation,
     listed: &mut BTreeMap<String, ObjectId>,
-) -> Result<Option<Newest>> {
+) -> Result<Option<NewestCheckpoint>> {
     let mut unconfirmed = listed.clone();
     unconfirmed.retain(|key, _| !key.starts_with("traces/"));
     loop {

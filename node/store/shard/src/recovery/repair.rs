@@ -22,13 +22,13 @@ use catalog::{DELETE_GRACE_NANOS, ObjectId, ObjectRecord};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 pub use self::fallback::{Fallback, OpenBackup};
-pub use self::planner::{Claim, Progress, Repairs, RepairsOptions};
+pub use self::planner::{Progress, RepairReservation, Repairs, RepairsOptions};
 pub use self::wanted::Loss;
 use crate::cataloging::catalog_client::CatalogClient;
 use crate::error::Result;
 use crate::jobs::JobOutput;
 use crate::store::Store;
-use crate::store::transfer::{self, Archived, Fault, Mended, STREAMS};
+use crate::store::transfer::{self, ArchivedCopyPolicy, Fault, MendOutcome, STREAMS};
 
 const JOB_TIME_MAX: Duration = Duration::from_nanos(DELETE_GRACE_NANOS / 2);
 
@@ -46,10 +46,14 @@ pub async fn work(
     let view = catalog.confirmed_view().await?;
     let mend = async |object: Option<Arc<ObjectRecord>>| {
         let Some(object) = object else {
-            return Ok(Mended::WasIntact);
+            return Ok(MendOutcome::WasIntact);
         };
-        let mending = transfer::mend(backup, store, &object, Archived::Replace);
-        let too_slow = || Ok(Mended::Failed(Fault::Unreadable("the copy took too long".to_owned())));
+        let mending = transfer::mend(backup, store, &object, ArchivedCopyPolicy::Replace);
+        let too_slow = || {
+            Ok(MendOutcome::Failed(Fault::Unreadable(
+                "the copy took too long".to_owned(),
+            )))
+        };
         let mended = tokio::time::timeout_at(deadline, mending).await;
         // The deadline does not hold if the ring's time has leapt.
         if !catalog.view().knows_object(object.id) {

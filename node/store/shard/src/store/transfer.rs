@@ -72,7 +72,7 @@ impl fmt::Display for Fault {
 
 /// The state in which [`mend`] has left the target's copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Mended {
+pub enum MendOutcome {
     WasIntact,
     Copied,
     /// Neither store has an intact copy that can be read, or the target refuses to replace its own.
@@ -81,7 +81,7 @@ pub enum Mended {
 
 /// The policy of [`mend`] for a copy in an archive storage class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Archived {
+pub(crate) enum ArchivedCopyPolicy {
     /// A lifecycle rule would archive the new copy too, and the provider charges for each early replacement.
     Keep,
     Replace,
@@ -100,17 +100,22 @@ pub(crate) async fn sizes_in(listing: Listing<'_>) -> Result<Sizes> {
 ///
 /// Errors: a write to `target` has failed. Cancel: at most an incomplete upload is left.
 #[boxed::future]
-pub(crate) async fn mend(source: &Store, target: &Store, object: &ObjectRecord, archived: Archived) -> Result<Mended> {
+pub(crate) async fn mend(
+    source: &Store,
+    target: &Store,
+    object: &ObjectRecord,
+    archived: ArchivedCopyPolicy,
+) -> Result<MendOutcome> {
     let Err(of_target) = verify(target, object).await else {
-        return Ok(Mended::WasIntact);
+        return Ok(MendOutcome::WasIntact);
     };
     let mark = Mark::Object(object.id);
     let is_missing = of_target == Fault::Missing;
     if !is_missing {
         mark.set(target).await?;
     }
-    if of_target == Fault::Archived && archived == Archived::Keep {
-        return Ok(Mended::Failed(of_target));
+    if of_target == Fault::Archived && archived == ArchivedCopyPolicy::Keep {
+        return Ok(MendOutcome::Failed(of_target));
     }
     let mut copied = copy(source, target, object, Accept::Intact).await;
     let is_refused = matches!(&copied, Err(CopyError::Target(error)) if error.is_refusal());
@@ -122,21 +127,27 @@ pub(crate) async fn mend(source: &Store, target: &Store, object: &ObjectRecord, 
         };
     }
     let of_source = match copied {
-        Ok(()) => return Ok(Mended::Copied),
+        Ok(()) => return Ok(MendOutcome::Copied),
         Err(CopyError::Source(fault)) => fault,
-        Err(CopyError::Target(error)) if error.is_refusal() && !is_missing => return Ok(Mended::Failed(of_target)),
+        Err(CopyError::Target(error)) if error.is_refusal() && !is_missing => {
+            return Ok(MendOutcome::Failed(of_target));
+        }
         Err(CopyError::Target(error)) => return Err(error),
     };
     if is_missing && of_source == Fault::Damaged {
         mark.set(target).await?;
         return match copy(source, target, object, Accept::Damaged).await {
-            Ok(()) => Ok(Mended::Failed(Fault::Damaged)),
-            Err(CopyError::Source(fault)) => Ok(Mended::Failed(fault)),
+            Ok(()) => Ok(MendOutcome::Failed(Fault::Damaged)),
+            Err(CopyError::Source(fault)) => Ok(MendOutcome::Failed(fault)),
             Err(CopyError::Target(error)) => Err(error),
         };
     }
     let is_source_decisive = is_missing || of_source.is_temporary();
-    Ok(Mended::Failed(if is_source_decisive { of_source } else { of_target }))
+    Ok(MendOutcome::Failed(if is_source_decisive {
+        of_source
+    } else {
+        of_target
+    }))
 }
 
 /// Reads all of the object, and again if it seems damaged: bits flip in transit more often than at rest.

@@ -22,7 +22,7 @@ use twox_hash::XxHash3_64;
 use crate::cataloging::inventory::{SizedBlock, TenantInventory};
 use crate::error::{Error, Result};
 use crate::read::blocks::Blocks;
-use crate::read::cache::{Key, Kind, Stored};
+use crate::read::cache::{CatalogContents, Key, Kind};
 
 /// Full row groups in a sample. They are fetched in one round, and dividing their million spans takes about 0.7 s of
 /// CPU time, on two threads.
@@ -121,7 +121,7 @@ impl Key for SizesKey {
         groups.iter().map(bytes).sum()
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.block)
     }
 }
@@ -277,7 +277,7 @@ fn part_name(part: &SpanPart) -> String {
         Field::Events => "(events)",
         Field::Links => "(links)",
         Field::TraceState => "(trace states)",
-        Field::Tail => "(rare attributes)",
+        Field::Overflow => "(rare attributes)",
         _ => "(other fields)",
     };
     name.to_owned()

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use block::trace_index::{ENTRIES_MAX, INDEX_ENTRIES_MAX};
-use catalog::{BlockExtent, BlockRecord, CatalogView, Command, ObjectId, TraceIndexRecord};
+use catalog::{BlockExtent, BlockRecord, CatalogView, Command, IndexKind, IndexRecord, ObjectId};
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, NodeId, TenantId};
 use settings::CompactionSettings;
 use vivace_shard::cataloging::catalog_client::CatalogClient as _;
-use vivace_shard::compaction::hash_cell::HashCell;
+use vivace_shard::compaction::hash_partition::HashPartition;
 use vivace_shard::compaction::{Job, Rules, due};
 use vivace_shard::indexes::trace_index::{ExistingIndex, PlannedIndex, depth_of, entries, hashes_of, plan};
 use vivace_shard::jobs::{LEASE, Slots};
@@ -24,7 +24,7 @@ const LOST_LEASE_EVERY: u64 = 1_000;
 
 enum Work {
     Merge { job: Job, is_lost: bool },
-    Index(TenantId, HashCell, PlannedIndex),
+    Index(TenantId, HashPartition, PlannedIndex),
 }
 
 /// The leader's knowledge of one tenant.
@@ -36,7 +36,7 @@ struct Tenant {
     /// The live blocks of each index, and whether it is small enough to be absorbed.
     indexes: BTreeMap<ObjectId, (Vec<Arc<BlockRecord>>, bool)>,
     index_of: HashMap<BlockId, ObjectId>,
-    busy: HashSet<HashCell>,
+    busy: HashSet<HashPartition>,
 }
 
 pub(super) struct Jobs {
@@ -115,7 +115,7 @@ impl Jobs {
             self.slots.release(node);
             match work {
                 Work::Merge { job, is_lost } => self.finish_merge(storage, &job, is_lost),
-                Work::Index(tenant, cell, index) => self.finish_index(storage, tenant, cell, index),
+                Work::Index(tenant, partition, index) => self.finish_index(storage, tenant, partition, index),
             }
         }
         if storage
@@ -156,10 +156,10 @@ impl Jobs {
                 blocks: blocks.clone(),
             });
             let uncovered = tenant.uncovered.values().cloned().collect();
-            let cells = plan(uncovered, existing.collect(), *depth, ENTRIES_MAX as u64).into_iter();
-            let free = cells.filter(|(cell, _)| !tenant.busy.contains(cell));
+            let partitions = plan(uncovered, existing.collect(), *depth, ENTRIES_MAX as u64).into_iter();
+            let free = partitions.filter(|(partition, _)| !tenant.busy.contains(partition));
             indexes.extend(
-                free.map(|(cell, index)| Work::Index(id.clone(), cell, index))
+                free.map(|(partition, index)| Work::Index(id.clone(), partition, index))
                     .enumerate(),
             );
         }
@@ -187,10 +187,10 @@ impl Jobs {
                 cost.seconds += if *is_lost { LEASE.as_secs_f64() } else { 0.0 };
                 cost
             }
-            Work::Index(tenant, cell, index) => {
+            Work::Index(tenant, partition, index) => {
                 self.slots.charge(node, 0);
                 let tenant = self.tenants.get_mut(tenant).unwrap();
-                tenant.busy.insert(*cell);
+                tenant.busy.insert(*partition);
                 // A worker leaves out the blocks that were merged since the plan.
                 let is_new = |record: &BlockRecord| tenant.uncovered.contains_key(&record.id);
                 index
@@ -230,9 +230,9 @@ impl Jobs {
         }
     }
 
-    fn finish_index(&mut self, storage: &mut Storage, id: TenantId, cell: HashCell, index: PlannedIndex) {
+    fn finish_index(&mut self, storage: &mut Storage, id: TenantId, partition: HashPartition, index: PlannedIndex) {
         let tenant = self.tenants.get_mut(&id).unwrap();
-        tenant.busy.remove(&cell);
+        tenant.busy.remove(&partition);
         let PlannedIndex { old, mut blocks } = index;
         let entries: u64 = blocks.iter().map(|record| entries(record)).sum();
         let (mut commands, object) = (Vec::new(), ObjectId(storage.new_id()));
@@ -240,11 +240,13 @@ impl Jobs {
             let key = Store::trace_index_key(&id, object.0);
             let (announce, object) = storage.upload(object, key, entries * ENTRY_BYTES);
             commands.push(announce);
-            TraceIndexRecord {
+            IndexRecord {
                 tenant: id.clone(),
                 object,
-                blocks: u32::try_from(blocks.len()).unwrap(),
-                entries,
+                kind: IndexKind::TraceIds {
+                    blocks: u32::try_from(blocks.len()).unwrap(),
+                    entries,
+                },
                 hashes: hashes_of(&blocks),
             }
         });

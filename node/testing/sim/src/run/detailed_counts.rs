@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use backend::querier::{Code, CountsAnswer};
-use counts::{Breakdown, Counts, Plan, Scanning, Table};
+use counts::{Breakdown, Counts, Plan, ScanPolicy, Table};
 use model::TenantId;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 
@@ -21,12 +21,12 @@ impl Run {
             let place = number % self.machines.len();
             let plan = Plan {
                 breakdowns: Breakdown::DETAILED.into(),
-                scanning: Scanning::Least,
+                scanning: ScanPolicy::Least,
                 ..plan_for(place)
             };
             let scan = Plan {
                 exact: Some(plan.used_steps()),
-                scanning: Scanning::Usual,
+                scanning: ScanPolicy::Usual,
                 ..plan.clone()
             };
             let stored = self.ask_counts(&tenant, place, plan)?;

@@ -12,7 +12,7 @@ use settings::{AccessMode, AccessSettings, NodeSettings, Role};
 use vivace_operator::cluster::{Cluster, Problem};
 use vivace_operator::objects::{DiscoveredKinds, Objects};
 use vivace_operator::observe::service_accounts::ServiceAccountIssuer;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::observe::state::ObservedCluster;
 use vivace_operator::plan::plan;
 use vivace_operator::preview::Resources;
 use vivace_operator::token::Token;
@@ -43,7 +43,7 @@ pub(super) struct Outcome {
 pub(super) fn outcome(
     resources: &Resources,
     former: Option<&Outcome>,
-    observed: &Observed,
+    observed: &ObservedCluster,
 ) -> Result<Outcome, Vec<Problem>> {
     let mut observed = observed.clone();
     observed.lookups.candidates.clone_from(&resources.tenants);

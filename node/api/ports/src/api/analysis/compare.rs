@@ -16,10 +16,12 @@ use crate::api::params::{CompareParams, Params, parse_canary_metric, parse_chang
 use crate::api::run::Api;
 use crate::api::run::caller::Caller;
 use crate::api::run::execution::Timeout;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use crate::api::run::shared_answers::SharedAnswer;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, Compared, ScanStats, budget_limits};
+use backend::querier::{
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, ComparedSides, ScanStats, budget_limits,
+};
 
 /// Flagger tests a provider of the type `prometheus` with this query.
 const ONLINE_QUERY: &str = "vector(1)";
@@ -65,8 +67,12 @@ impl Api {
         encode: impl FnOnce(&CompareAnswer) -> Result<EncodedAnswer, ApiError>,
     ) -> Result<EncodedAnswer, ApiError> {
         let asked = match &params.compared {
-            Compared::Rollout(rollout) => Asked::new("rollout", rollout.service.clone(), Some(rollout.window)),
-            Compared::Selection(of) => Asked::new("selection", Some(of.search.text().to_owned()), Some(of.window)),
+            ComparedSides::Rollout(rollout) => {
+                QueryDescription::new("rollout", rollout.service.clone(), Some(rollout.window))
+            }
+            ComparedSides::Selection(of) => {
+                QueryDescription::new("selection", Some(of.search.text().to_owned()), Some(of.window))
+            }
         };
         let query = CompareQuery {
             view: caller.view.clone(),
@@ -109,14 +115,18 @@ impl Api {
         }
     }
 
-    fn changes_query(&self, caller: &Caller, params: &Params) -> Result<(Asked<SharedAnswer>, ChangesQuery), ApiError> {
+    fn changes_query(
+        &self,
+        caller: &Caller,
+        params: &Params,
+    ) -> Result<(QueryDescription<SharedAnswer>, ChangesQuery), ApiError> {
         let (question, thresholds) = parse_changes(params, &self.rules(caller))?;
         let window = question.start_unix_nanos.map(|start_unix_nanos| TimeRange {
             start_unix_nanos,
             end_unix_nanos: question.end_unix_nanos,
         });
         let text = question.search.as_ref().map(|search| search.text().to_owned());
-        let asked = Asked::new("changes", text, window);
+        let asked = QueryDescription::new("changes", text, window);
         let query = CompareQuery {
             view: caller.view.clone(),
             tenants: caller.tenants.clone(),

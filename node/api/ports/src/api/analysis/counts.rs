@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ::http::HeaderMap;
-use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Peer, Plan, Scanning, Table, Tally};
+use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Peer, Plan, ScanPolicy, SpanTally, Table};
 use query::SearchPlan;
 use query::reason::{Code, Reason};
 use serde_json::{Value, json};
@@ -20,10 +20,10 @@ use serde_json::{Value, json};
 use self::rows::Writer;
 use self::services::Chosen;
 use crate::api::answer::{EncodedAnswer, partial};
-use crate::api::params::{Counted, CountsParams, Params, parse_counts};
+use crate::api::params::{CountedRange, CountsParams, Params, parse_counts};
 use crate::api::run::Api;
 use crate::api::run::caller::Caller;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use crate::api::run::shared_answers::SharedAnswer;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{CountsAnswer, CountsQuery, budget_limits};
@@ -40,7 +40,7 @@ impl Api {
         let parsed = parse_counts(params, &self.rules(&caller))?;
         let plan = &parsed.counted.plan;
         let text = parsed.filter.as_ref().map(|filter| filter.text().to_owned());
-        let asked = Asked::new(
+        let asked = QueryDescription::new(
             "counts",
             text.or(plan.service.clone()),
             Some(query::counting::window(plan)),
@@ -92,7 +92,7 @@ impl Api {
         }
         let of_named = Plan {
             peers: Some(named.iter().cloned().collect()),
-            scanning: Scanning::Least,
+            scanning: ScanPolicy::Least,
             exact: None,
             ..plan.clone()
         };
@@ -150,7 +150,7 @@ pub(super) async fn off_runtime<T: Send + 'static>(encode: impl FnOnce() -> T + 
 }
 
 fn has_dead_host(calls: &Table) -> bool {
-    let is_dead = |tally: Tally| tally.weighted_failed() > 0.9 * tally.weighted();
+    let is_dead = |tally: SpanTally| tally.weighted_failed() > 0.9 * tally.weighted();
     calls
         .edges()
         .series()
@@ -199,7 +199,7 @@ pub(super) fn encoded(fields: &str, mut head: Value, missing: &[Reason]) -> Enco
 }
 
 fn encode(Counting { answer, earlier }: &Counting, params: &CountsParams, now: u64) -> EncodedAnswer {
-    let Counted {
+    let CountedRange {
         operation, peer, limit, ..
     } = &params.counted;
     let breakdown = answer.plan.breakdowns[0];

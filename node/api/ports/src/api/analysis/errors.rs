@@ -2,7 +2,7 @@
 
 use ::http::HeaderMap;
 use counts::Breakdown;
-use error_groups::{Group, GroupId, History, Selection, Single, Window};
+use error_groups::{Group, GroupAnswer, GroupId, History, Selection, Window};
 use model::{SpanId, TraceId};
 use prost::Message as _;
 use query::reason::Reason;
@@ -12,12 +12,12 @@ use wire::tempopb::Trace;
 use super::counts::services::{Chosen, Namespaces};
 use super::counts::{elapsed_steps, encoded, head, off_runtime, step_count};
 use crate::api::answer::{EncodedAnswer, reserve_decoded};
-use crate::api::params::{Counted, ErrorsParams, Params, TraceParams, parse_errors, refuse};
+use crate::api::params::{CountedRange, ErrorsParams, Params, TraceParams, parse_errors, refuse};
 use crate::api::run::Api;
 use crate::api::run::caller::Caller;
 use crate::api::run::execution::Timeout;
 use crate::api::run::partial::Mark;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use crate::api::run::shared_answers::SharedAnswer;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::CountsAnswer;
@@ -26,7 +26,7 @@ use backend::querier::CountsAnswer;
 const LOOKUPS_MAX: usize = 3;
 
 struct Tables {
-    counted: Counted,
+    counted: CountedRange,
     now_unix_nanos: u64,
     window: CountsAnswer,
     /// An error leaves the groups without a status, and does not fail the request.
@@ -86,10 +86,10 @@ impl Api {
             return Err(tables.absence(id));
         };
         group.exception = self.exception_of(&caller, &group).await;
-        tables.encode(&Single { group })
+        tables.encode(&GroupAnswer { group })
     }
 
-    async fn error_tables(&self, caller: &Caller, counted: Counted) -> Result<Tables, ApiError> {
+    async fn error_tables(&self, caller: &Caller, counted: CountedRange) -> Result<Tables, ApiError> {
         let now_unix_nanos = self.clock.unix_nanos();
         let plan = &counted.plan;
         let window = self.count_covering(caller, plan.clone(), counted.steps, None).await?;
@@ -131,9 +131,9 @@ impl Api {
     }
 }
 
-fn described<T>(counted: &Counted) -> Asked<T> {
+fn described<T>(counted: &CountedRange) -> QueryDescription<T> {
     let plan = &counted.plan;
-    Asked::new("errors", plan.service.clone(), Some(query::counting::window(plan)))
+    QueryDescription::new("errors", plan.service.clone(), Some(query::counting::window(plan)))
 }
 
 impl Tables {

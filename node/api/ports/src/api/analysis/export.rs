@@ -23,7 +23,7 @@ use crate::api::answer::response::{ApiBody, NO_STORE, full};
 use crate::api::answer::{service, trace_size};
 use crate::api::params::{self, Params, refuse};
 use crate::api::run::Api;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 
 const RANGE_NANOS_MAX: u64 = 3_600 * 1_000_000_000;
 /// About as many as fit into the body of a request.
@@ -78,7 +78,7 @@ impl Api {
             ]);
             return Ok(response);
         }
-        let asked = Asked::new("export", Some(text.to_owned()), Some(window));
+        let asked = QueryDescription::new("export", Some(text.to_owned()), Some(window));
         let (sink, mut pieces) = tokio::sync::mpsc::channel(1);
         let api = Arc::clone(self);
         let writing = async move {
@@ -110,7 +110,7 @@ impl Api {
             trace_ids: parse_trace_ids(body)?,
             bytes_max: caller.limits.trace_bytes_max.bytes(),
         };
-        let asked = Asked::new("export", Some(format!("{} trace ids", query.trace_ids.len())), None);
+        let asked = QueryDescription::new("export", Some(format!("{} trace ids", query.trace_ids.len())), None);
         let (sink, mut answers) = tokio::sync::mpsc::channel(TRACES_QUEUED_MAX);
         let api = Arc::clone(self);
         let limits = caller.limits.clone();
@@ -152,7 +152,7 @@ fn parse_trace_ids(body: &[u8]) -> Result<Vec<TraceId>, ApiError> {
 fn record_of(id: TraceId, answer: TraceAnswer, limits: &settings::Limits) -> Result<Option<Bytes>, ApiError> {
     let trace = service::named(answer.trace)
         .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
-    let is_plain = !(trace.is_empty() || answer.is_cut)
+    let is_plain = !(trace.is_empty() || answer.is_truncated)
         && answer.stats.missing.is_empty()
         && trace_size::limit_warning(id, &trace, limits).is_none();
     let Some(length) = u32::try_from(trace.len()).ok().filter(|_| is_plain) else {

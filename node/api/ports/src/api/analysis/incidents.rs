@@ -10,7 +10,7 @@ use crate::api::answer::{EncodedAnswer, partial};
 use crate::api::params::{Params, parse_incidents, refuse};
 use crate::api::run::Api;
 use crate::api::run::execution::Timeout;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{IncidentsQuery, Reason, budget_limits};
 
@@ -80,8 +80,13 @@ impl Api {
             limits: budget_limits(&caller.limits),
             selection: parse_incidents(params, self.clock.unix_nanos())?,
         });
-        self.run_queued(&caller, Timeout::Metrics, Asked::new("incidents", None, None), reading)
-            .await
+        self.run_queued(
+            &caller,
+            Timeout::Metrics,
+            QueryDescription::new("incidents", None, None),
+            reading,
+        )
+        .await
     }
 }
 

@@ -9,7 +9,7 @@ use crate::api::answer::{EncodedAnswer, partial};
 use crate::api::params::{Params, parse_survey, refuse};
 use crate::api::run::Api;
 use crate::api::run::execution::Timeout;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use backend::api_error::ApiError;
 use backend::querier::{SurveyAnswer, SurveyQuery, budget_limits};
 
@@ -56,7 +56,7 @@ impl Api {
     ) -> Result<SurveyAnswer, ApiError> {
         let caller = self.caller(headers)?;
         let survey = parse_survey(subject, params, &self.rules(&caller))?;
-        let asked = Asked::new("survey", Some(survey.search.text().to_owned()), Some(survey.window))
+        let asked = QueryDescription::new("survey", Some(survey.search.text().to_owned()), Some(survey.window))
             .with_stats(|answer: &mut SurveyAnswer| &mut answer.stats);
         let query = SurveyQuery {
             view: caller.view.clone(),

@@ -132,7 +132,7 @@ pub(crate) fn instant_message(answer: &MetricsAnswer, series_max: u32) -> QueryI
 
 pub(crate) fn reasons(answer: &MetricsAnswer, series_max: u32) -> Vec<Reason> {
     let ranked = series_max.max(query::limits::RANKED_GROUPS_MAX as u32);
-    let cut = answer.is_cut.then(|| {
+    let cut = answer.is_truncated.then(|| {
         Code::Series.because(format!(
             "more than {series_max} series (metrics_series_max); the largest are returned, of the first {ranked} by their labels"
         ))

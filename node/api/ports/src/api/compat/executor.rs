@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use compat::plan::{Counts, Found, Plan, Search, Selection, TraceEncoder};
+use compat::plan::{Counts, FoundTraces, Plan, Search, Selection, TraceEncoder};
 use futures::StreamExt as _;
 use http::request;
 use model::TraceId;
@@ -174,7 +174,7 @@ impl Executor<'_> {
         }
         let mut lists = Vec::new();
         for answer in futures::future::try_join_all(running).await? {
-            let cut = answer.is_cut.then_some("the list exceeds tag_values_bytes_max");
+            let cut = answer.is_truncated.then_some("the list exceeds tag_values_bytes_max");
             self.record_missing(answer.stats.missing, cut);
             let texts = answer.values.iter().filter(|(_, text)| !text.is_empty());
             lists.push(
@@ -249,7 +249,7 @@ impl Executor<'_> {
         let params = params::parse_metrics(&pairs, shape, &api.rules(caller))?;
         let plan = Arc::unwrap_or_clone(params.plan()?).with_sliding_window(sliding_nanos);
         let answer = api.run_metrics(caller, Arc::new(plan), params.series_max, None).await?;
-        let cut = answer.is_cut.then_some("the answer exceeds metrics_series_max");
+        let cut = answer.is_truncated.then_some("the answer exceeds metrics_series_max");
         self.record_missing(answer.stats.missing, cut);
         let bytes = POINT_BYTES * answer.series.iter().map(|series| series.samples.len()).sum::<usize>();
         let bytes_max = api.settings.query.response_bytes_max;
@@ -284,7 +284,12 @@ impl Executor<'_> {
     }
 
     /// Reads and encodes traces in order, until the response reaches its size limit.
-    async fn traces(&mut self, ids: Vec<TraceId>, each: TraceEncoder, is_lookup: bool) -> Result<Found, ApiError> {
+    async fn traces(
+        &mut self,
+        ids: Vec<TraceId>,
+        each: TraceEncoder,
+        is_lookup: bool,
+    ) -> Result<FoundTraces, ApiError> {
         let (api, caller, wanted) = (self.api, self.caller, ids.len());
         let bytes_max = api.settings.query.response_bytes_max;
         let lookup = |id| async move {
@@ -297,7 +302,10 @@ impl Executor<'_> {
             .map(lookup)
             .buffered(CONCURRENT_LOOKUPS)
             .boxed();
-        let (mut found, mut bytes_left) = (Found::default(), bytes_max.as_usize().saturating_sub(ENVELOPE_BYTES));
+        let (mut found, mut bytes_left) = (
+            FoundTraces::default(),
+            bytes_max.as_usize().saturating_sub(ENVELOPE_BYTES),
+        );
         while let Some((id, answer)) = lookups.next().await {
             let mut answer = answer?;
             if is_lookup {
@@ -306,7 +314,7 @@ impl Executor<'_> {
             let too_large = || trace_size::too_large(caller.limits.trace_bytes_max.bytes());
             self.record_missing(
                 std::mem::take(&mut answer.stats.missing),
-                answer.is_cut.then(too_large).as_deref(),
+                answer.is_truncated.then(too_large).as_deref(),
             );
             if answer.trace.is_empty() {
                 found.absent.push(id);

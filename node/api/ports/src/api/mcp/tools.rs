@@ -17,7 +17,7 @@ use crate::api::run::clusters::CLUSTERS_HEADER;
 use crate::api::run::partial::{Mark, admit_lookup};
 use crate::api::tempo::tags::field_v2;
 use backend::api_error::ApiError;
-use backend::saved::{QueryDraft, Wanted};
+use backend::saved::{ListingFilter, QueryDraft};
 
 /// A call of a known tool, with its arguments.
 pub(super) struct Arguments<'a> {
@@ -375,7 +375,7 @@ impl Api {
             "run-saved-query" => Box::pin(self.tool_saved_query(headers, &arguments)).await,
             "list-archived-traces" => {
                 let caller = self.local_caller(headers)?;
-                Ok(json!(self.archived_traces(&caller, Wanted::Traces).await?).to_string())
+                Ok(json!(self.archived_traces(&caller, ListingFilter::Traces).await?).to_string())
             }
             "traceql-search" => self.tool_search(headers, &arguments).await,
             "traceql-metrics-instant" => self.tool_metrics(headers, &arguments, Shape::Instant).await,

@@ -8,7 +8,7 @@ use crate::api::answer::{EncodedAnswer, plain};
 use crate::api::params::refuse;
 use crate::api::run::Api;
 use crate::api::run::execution::Timeout;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use backend::api_error::ApiError;
 use context::reload::check_rules;
 
@@ -28,7 +28,7 @@ impl Api {
         let checked = settings.validate().and_then(|()| check_rules(&settings, false));
         checked.map_err(|problems| refuse(problems.to_string().replace("limits.defaults.", "")))?;
         // The rules are left out: one for `erase` may quote a secret.
-        let asked = Asked::new("retention-trial", None, None);
+        let asked = QueryDescription::new("retention-trial", None, None);
         let trial = self
             .run_queued(
                 &caller,

@@ -11,10 +11,10 @@ use crate::api::params::{self, Params, refuse};
 use crate::api::run::Api;
 use crate::api::run::caller::Caller;
 use crate::api::run::execution::Timeout;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use access::view::canonical_filter;
 use backend::api_error::{ApiError, Kind};
-use backend::saved::{Change, ChangeRequest, ListRequest, Listing, QueryDraft, ViewLabel, Wanted};
+use backend::saved::{Change, ChangeRequest, ListRequest, Listing, ListingFilter, QueryDraft, ViewLabel};
 use net::client_identity::Client;
 
 const NOTE_CHARS_MAX: usize = 1_000;
@@ -61,9 +61,11 @@ impl Api {
         let mut answer = match (params.get("kind"), params.get("name"), params.get("trace")) {
             (None | Some("queries"), None, None) => json!({"queries": self.saved_queries(&caller).await?}),
             (None | Some("queries"), Some(name), None) => json!({"queries": [self.saved_query(&caller, name).await?]}),
-            (Some("traces"), None, None) => json!({"traces": self.archived_traces(&caller, Wanted::Traces).await?}),
+            (Some("traces"), None, None) => {
+                json!({"traces": self.archived_traces(&caller, ListingFilter::Traces).await?})
+            }
             (None | Some("traces"), None, Some(id)) => {
-                json!({"traces": self.archived_traces(&caller, Wanted::Trace(parse_trace_id(id)?)).await?})
+                json!({"traces": self.archived_traces(&caller, ListingFilter::Trace(parse_trace_id(id)?)).await?})
             }
             _ => {
                 return Err(refuse(
@@ -81,19 +83,24 @@ impl Api {
         caller.limits.archive_enabled.unwrap_or_else(is_private)
     }
 
-    async fn listing(&self, caller: &Caller, wanted: Wanted) -> Result<Listing, ApiError> {
+    async fn listing(&self, caller: &Caller, wanted: ListingFilter) -> Result<Listing, ApiError> {
         let listing = self.querier.saved_work(ListRequest {
             tenant: only_tenant(caller)?.clone(),
             view: view_of(caller),
             consistency: caller.consistency,
             wanted,
         });
-        self.run_queued(caller, Timeout::Trace, Asked::new("saved", None, None), listing)
-            .await
+        self.run_queued(
+            caller,
+            Timeout::Trace,
+            QueryDescription::new("saved", None, None),
+            listing,
+        )
+        .await
     }
 
     /// Each record has `isOwnView`, which is false for one that an unrestricted reader sees of a restricted view.
-    pub(crate) async fn archived_traces(&self, caller: &Caller, wanted: Wanted) -> Result<Vec<Value>, ApiError> {
+    pub(crate) async fn archived_traces(&self, caller: &Caller, wanted: ListingFilter) -> Result<Vec<Value>, ApiError> {
         let traces = self.listing(caller, wanted).await?.traces;
         Ok(traces
             .iter()
@@ -111,7 +118,7 @@ impl Api {
 
     /// The declared queries in their order, and then the saved ones by name.
     pub(crate) async fn saved_queries(&self, caller: &Caller) -> Result<Vec<Value>, ApiError> {
-        let mut saved = self.listing(caller, Wanted::Queries).await?.queries;
+        let mut saved = self.listing(caller, ListingFilter::Queries).await?.queries;
         saved.sort_by_cached_key(|query| query.draft.name.to_lowercase());
         let mut all = self.declared_queries(caller)?;
         all.extend(
@@ -173,7 +180,12 @@ impl Api {
             author: author.ok_or_else(|| ApiError::new(Kind::Forbidden, "credential has just lost the role `save`"))?,
             change,
         });
-        let changed = self.run_queued(&caller, Timeout::Search, Asked::new("save", None, None), changing);
+        let changed = self.run_queued(
+            &caller,
+            Timeout::Search,
+            QueryDescription::new("save", None, None),
+            changing,
+        );
         Ok(json_page(&json!(changed.await?)))
     }
 

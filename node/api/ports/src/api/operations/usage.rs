@@ -7,7 +7,7 @@ use crate::api::answer::EncodedAnswer;
 use crate::api::params::{Params, refuse};
 use crate::api::run::Api;
 use crate::api::run::execution::Timeout;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{Consistency, UsageQuery};
 
@@ -26,9 +26,12 @@ impl Api {
         });
         encode(
             &self
-                .run_queued(&caller, Timeout::Metrics, Asked::new("usage", None, None), async {
-                    Ok(report.await)
-                })
+                .run_queued(
+                    &caller,
+                    Timeout::Metrics,
+                    QueryDescription::new("usage", None, None),
+                    async { Ok(report.await) },
+                )
                 .await?,
         )
     }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use comparison::answer::{Split, Verdict};
+use comparison::answer::{ComparisonVerdict, Split};
 use comparison::differences::Thresholds;
 use comparison::selection::Selection;
 use query::source::TimeRange;
@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::time::instant;
 use super::{NANOS, Params, Rules, excerpt, for_stored_values, nanos, refuse};
 use backend::api_error::ApiError;
-use backend::querier::Compared;
+use backend::querier::ComparedSides;
 
 const COMMON_PARAMS: [&str; 7] = ["q", "since", "start", "end", "errors", "times", "ok"];
 const ROLLOUT_PARAMS: [&str; 7] = ["service", "namespace", "env", "old", "new", "ago", "ignore"];
@@ -31,10 +31,10 @@ pub(crate) struct Canary {
 
 #[derive(Debug)]
 pub(crate) struct CompareParams {
-    pub(crate) compared: Compared,
+    pub(crate) compared: ComparedSides,
     pub(crate) thresholds: Thresholds,
     /// The verdicts that get status 200.
-    pub(crate) ok: Vec<Verdict>,
+    pub(crate) ok: Vec<ComparisonVerdict>,
 }
 
 pub(crate) fn parse_compare(
@@ -51,7 +51,7 @@ pub(crate) fn parse_compare(
     refuse_unknown(params, &known)?;
     let window = window(params, rules)?;
     let compared = match params.get("q") {
-        Some(text) => Compared::Selection(Selection {
+        Some(text) => ComparedSides::Selection(Selection {
             search: search("q", text, rules)?,
             window,
             split: match params.get("selection") {
@@ -63,17 +63,19 @@ pub(crate) fn parse_compare(
             },
             now_unix_nanos: rules.now_unix_nanos,
         }),
-        None => Compared::Rollout(question(params, canary, window, rules)?),
+        None => ComparedSides::Rollout(question(params, canary, window, rules)?),
     };
     let verdict = |word: &str| {
-        let verdict = Verdict::ALL.into_iter().find(|verdict| verdict.word() == word.trim());
+        let verdict = ComparisonVerdict::ALL
+            .into_iter()
+            .find(|verdict| verdict.word() == word.trim());
         verdict.ok_or_else(|| refuse("invalid ok: verdicts such as pass,inconclusive are expected"))
     };
     let ok = match params.get("ok") {
         Some(words) => words.split(',').map(verdict).collect::<Result<_, _>>()?,
         // Flagger reads only the status.
-        None if is_webhook => vec![Verdict::Pass, Verdict::Inconclusive],
-        None => Verdict::ALL.into(),
+        None if is_webhook => vec![ComparisonVerdict::Pass, ComparisonVerdict::Inconclusive],
+        None => ComparisonVerdict::ALL.into(),
     };
     Ok(CompareParams {
         compared,
@@ -97,7 +99,7 @@ pub(crate) fn parse_canary_metric(query: &str, rules: &Rules<'_>) -> Result<Comp
     let mut parsed = parse_compare(&params, Some(canary), rules)?;
     // Only a failed check keeps Flagger from promoting, so an inconclusive verdict has to be one.
     if params.get("ok").is_none() {
-        parsed.ok = vec![Verdict::Pass];
+        parsed.ok = vec![ComparisonVerdict::Pass];
     }
     Ok(parsed)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use counts::{Breakdown, ExactSteps, Plan, Scanning};
+use counts::{Breakdown, ExactSteps, Plan, ScanPolicy};
 use error_groups::{PeerChoice, PeerKind, Selection, Status};
 use query::SearchPlan;
 
@@ -21,7 +21,7 @@ const DURATIONS_MAX: usize = 8;
 const LIMIT_MAX: u32 = 1_000;
 /// The text that filters error groups is compared with each of them.
 const TEXT_BYTES_MAX: usize = 4_096;
-/// The parameters of [`Counted`].
+/// The parameters of [`CountedRange`].
 const COUNTED: [&str; 13] = [
     "service",
     "namespace",
@@ -40,7 +40,7 @@ const COUNTED: [&str; 13] = [
 
 /// The spans and steps of a request for counts or errors.
 #[derive(Debug, Clone)]
-pub(crate) struct Counted {
+pub(crate) struct CountedRange {
     pub(crate) plan: Plan,
     /// As they were asked for.
     pub(crate) steps: ExactSteps,
@@ -53,14 +53,14 @@ pub(crate) struct Counted {
 
 #[derive(Debug)]
 pub(crate) struct CountsParams {
-    pub(crate) counted: Counted,
+    pub(crate) counted: CountedRange,
     pub(crate) filter: Option<Arc<SearchPlan>>,
     pub(crate) wants_rows: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct ErrorsParams {
-    pub(crate) counted: Counted,
+    pub(crate) counted: CountedRange,
     /// `None` if the request names none.
     pub(crate) selection: Option<Selection>,
     pub(crate) statuses: Vec<Status>,
@@ -146,7 +146,7 @@ pub(crate) fn parse_errors(params: &Params, rules: &Rules<'_>) -> Result<ErrorsP
     })
 }
 
-fn parse_counted(params: &Params, rules: &Rules<'_>, breakdown: Breakdown) -> Result<Counted, ApiError> {
+fn parse_counted(params: &Params, rules: &Rules<'_>, breakdown: Breakdown) -> Result<CountedRange, ApiError> {
     let steps = parse_steps(params, rules.now_unix_nanos)?;
     let peer = parse_peer(params)?;
     let default_limit = if breakdown == Breakdown::Statements { 500 } else { 100 };
@@ -160,13 +160,13 @@ fn parse_counted(params: &Params, rules: &Rules<'_>, breakdown: Breakdown) -> Re
         peers: peer.as_ref().map(|peer| vec![peer.name.clone()]),
         environment: params.environment().map(str::to_owned),
         scanning: match params.get("prefer") {
-            None | Some("precision") => Scanning::Usual,
-            Some("summaries") => Scanning::Sparing,
+            None | Some("precision") => ScanPolicy::Usual,
+            Some("summaries") => ScanPolicy::Sparing,
             Some(_) => return Err(refuse("invalid prefer: precision or summaries is expected")),
         },
         ..Plan::everything()
     };
-    Ok(Counted {
+    Ok(CountedRange {
         plan: plan.covering(steps, 1),
         steps,
         namespace: params.get_even_if_empty("namespace").map(str::to_owned),

@@ -19,7 +19,7 @@ use crate::api::params::{NamedDuration, Params, parse_request_gauges, refuse};
 use crate::api::run::Api;
 use crate::api::run::caller::Caller;
 use crate::api::run::execution::Timeout;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::CountsAnswer;
 
@@ -75,7 +75,7 @@ impl Api {
     }
 
     async fn count(&self, caller: &Caller, plan: Plan) -> Result<CountsAnswer, ApiError> {
-        let asked = Asked::new("counts", plan.service.clone(), Some(query::counting::window(&plan)));
+        let asked = QueryDescription::new("counts", plan.service.clone(), Some(query::counting::window(&plan)));
         let asked = asked.with_stats(|answer: &mut CountsAnswer| &mut answer.stats);
         let counting = self.count_plan(caller, plan, None);
         self.run_queued(caller, Timeout::Metrics, asked, counting).await

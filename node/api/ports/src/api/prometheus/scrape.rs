@@ -18,7 +18,7 @@ use crate::api::params::{Params, parse_scrape, refuse};
 use crate::api::run::Api;
 use crate::api::run::execution::Timeout;
 use crate::api::run::partial::Audience;
-use crate::api::run::query_log::Asked;
+use crate::api::run::query_log::QueryDescription;
 use backend::api_error::ApiError;
 use backend::querier::OpenIncident;
 
@@ -60,7 +60,12 @@ impl Api {
             .min(caller.limits.query_time_max.duration());
         let running = self.querier.open_incidents(tenant.clone(), patience(headers, timeout));
         let incidents = self
-            .run_queued(&caller, Timeout::Metrics, Asked::new("changes", None, None), running)
+            .run_queued(
+                &caller,
+                Timeout::Metrics,
+                QueryDescription::new("changes", None, None),
+                running,
+            )
             .await?;
         Ok(incident_page(
             incidents

@@ -6,7 +6,7 @@ use self_tracing::Span;
 
 use super::Api;
 use super::caller::Caller;
-use super::query_log::Asked;
+use super::query_log::QueryDescription;
 use super::query_queue::QueryQueue;
 use backend::api_error::{ApiError, Kind};
 
@@ -24,7 +24,7 @@ impl Api {
         &self,
         caller: &Caller,
         timeout: Timeout,
-        asked: Asked<T>,
+        asked: QueryDescription<T>,
         work: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         self.run_logged(caller, timeout, asked, self.with_permit(caller, work))
@@ -60,7 +60,7 @@ impl Api {
         &self,
         caller: &Caller,
         timeout: Timeout,
-        asked: Asked<T>,
+        asked: QueryDescription<T>,
         served: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         let query = &self.settings.query;

@@ -16,7 +16,7 @@ use super::Api;
 use super::caller::Caller;
 use super::execution::Timeout;
 use super::partial::Mark;
-use super::query_log::Asked;
+use super::query_log::QueryDescription;
 use crate::api::answer::EncodedAnswer;
 use crate::api::params::{check_cost, refuse};
 use access::view::GrantView;
@@ -46,7 +46,7 @@ impl Api {
             Question::Metrics(_) | Question::Counts(_) | Question::Incidents(_) => Timeout::Metrics,
         };
         let (kind, text, window) = question.description();
-        let asked = Asked::new(kind, text, window)
+        let asked = QueryDescription::new(kind, text, window)
             .with_stats(|reply: &mut Reply| &mut reply.stats)
             .with_mark(|_| Mark::Needless);
         let answering = self.with_permit_of(&self.forwarded_queue, &caller, Box::pin(local.answer(question)));

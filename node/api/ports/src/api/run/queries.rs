@@ -13,7 +13,7 @@ use super::Api;
 use super::caller::Caller;
 use super::execution::Timeout;
 use super::partial::{Audience, Mark};
-use super::query_log::Asked;
+use super::query_log::QueryDescription;
 use crate::api::answer::{fixed_values, service};
 use crate::api::params::{self, TagScope, TagsParams, TraceParams, ValuesParams};
 use backend::api_error::{ApiError, Kind};
@@ -35,7 +35,7 @@ impl Api {
         params: TraceParams,
         mark: Mark,
     ) -> Result<TraceAnswer, ApiError> {
-        let asked = Asked::new("trace", Some(trace_id.to_string()), params.window);
+        let asked = QueryDescription::new("trace", Some(trace_id.to_string()), params.window);
         let asked = asked
             .with_stats(|answer: &mut TraceAnswer| &mut answer.stats)
             .with_mark(move |_| mark);
@@ -85,7 +85,7 @@ impl Api {
             true => Arc::new(Arc::unwrap_or_clone(plan).stopping_within(time_max.duration())),
             false => plan,
         };
-        let asked = Asked::new("search", Some(plan.text().to_owned()), Some(plan.request().window));
+        let asked = QueryDescription::new("search", Some(plan.text().to_owned()), Some(plan.request().window));
         let asked = asked.with_stats(|answer: &mut SearchAnswer| &mut answer.stats);
         let searched = Arc::clone(&plan);
         let asked = asked.with_mark(move |answer| Mark::of_search(&searched, answer));
@@ -165,7 +165,7 @@ impl Api {
     ) -> Result<MetricsAnswer, ApiError> {
         let mut limits = budget_limits(&caller.limits);
         limits.series_max = series_max as usize;
-        let asked = Asked::new("metrics", Some(plan.text().to_owned()), Some(plan.intervals().window()));
+        let asked = QueryDescription::new("metrics", Some(plan.text().to_owned()), Some(plan.intervals().window()));
         let asked = asked.with_stats(|answer: &mut MetricsAnswer| &mut answer.stats);
         let mark = Mark::of_metrics(&plan);
         let asked = asked.with_mark(move |_| mark);
@@ -219,7 +219,7 @@ impl Api {
             TagScope::All => None,
             TagScope::Only(scope) => Some(scope),
         };
-        let asked = Asked::new("tags", Some(params.query.clone()), params.window);
+        let asked = QueryDescription::new("tags", Some(params.query.clone()), params.window);
         let asked = asked
             .with_stats(|answer: &mut TagsAnswer| &mut answer.stats)
             .with_mark(|_| Mark::Entry);
@@ -258,7 +258,7 @@ impl Api {
             });
         }
         let text = format!("{field} {}", params.query).trim_end().to_owned();
-        let asked = Asked::new("tag-values", Some(text), params.window);
+        let asked = QueryDescription::new("tag-values", Some(text), params.window);
         let asked = asked
             .with_stats(|answer: &mut ValuesAnswer| &mut answer.stats)
             .with_mark(|_| Mark::Entry);

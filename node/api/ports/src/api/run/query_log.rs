@@ -24,7 +24,7 @@ use backend::api_error::{ApiError, Kind};
 use backend::querier::ScanStats;
 
 /// The description of a query whose answer is a `T`.
-pub(crate) struct Asked<T> {
+pub(crate) struct QueryDescription<T> {
     pub(crate) kind: &'static str,
     text: Option<String>,
     window: Option<TimeRange>,
@@ -34,7 +34,7 @@ pub(crate) struct Asked<T> {
 
 pub(crate) type MarkOf<T> = Arc<dyn Fn(&T) -> Mark + Send + Sync>;
 
-impl<T> Asked<T> {
+impl<T> QueryDescription<T> {
     pub(crate) fn new(kind: &'static str, text: Option<String>, window: Option<TimeRange>) -> Self {
         let stats = None;
         Self {
@@ -80,7 +80,7 @@ struct Line<'a> {
 /// A running query. Its line is written on drop, so that a cancelled query has one too.
 pub(crate) struct Entry<'a, T> {
     caller: &'a Caller,
-    asked: Asked<T>,
+    asked: QueryDescription<T>,
     span: &'a Span,
     /// `None` if queries are not logged.
     slower_than: Option<Duration>,
@@ -150,7 +150,12 @@ impl<T> Drop for Entry<'_, T> {
 }
 
 impl Api {
-    pub(crate) fn begin_entry<'a, T>(&self, caller: &'a Caller, asked: Asked<T>, span: &'a Span) -> Entry<'a, T> {
+    pub(crate) fn begin_entry<'a, T>(
+        &self,
+        caller: &'a Caller,
+        asked: QueryDescription<T>,
+        span: &'a Span,
+    ) -> Entry<'a, T> {
         Entry {
             caller,
             asked,

@@ -10,7 +10,7 @@ use super::Api;
 use super::caller::Caller;
 use super::coalescer::Coalescer;
 use super::execution::Timeout;
-use super::query_log::Asked;
+use super::query_log::QueryDescription;
 use crate::api::answer::EncodedAnswer;
 use crate::api::params::Params;
 
@@ -56,7 +56,7 @@ impl Api {
         &self,
         caller: &Caller,
         params: &Params,
-        asked: Asked<SharedAnswer>,
+        asked: QueryDescription<SharedAnswer>,
         work: impl Future<Output = Result<SharedAnswer, ApiError>>,
     ) -> Result<EncodedAnswer, ApiError> {
         let key = RequestKey {

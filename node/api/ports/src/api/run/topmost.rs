@@ -9,7 +9,7 @@ use query::source::TimeRange;
 use super::Api;
 use super::caller::Caller;
 use super::execution::Timeout;
-use super::query_log::Asked;
+use super::query_log::QueryDescription;
 use crate::api::params::SearchParams;
 use backend::querier::{SearchQuery, budget_limits};
 
@@ -23,7 +23,7 @@ impl Api {
         let Some(Ok(plan)) = search_for_topmost(traces).map(|search| search.plan()) else {
             return;
         };
-        let asked = Asked::new("search", None, Some(plan.request().window));
+        let asked = QueryDescription::new("search", None, Some(plan.request().window));
         let query = SearchQuery {
             view: caller.view.clone(),
             tenants: caller.tenants.clone(),

@@ -14,7 +14,7 @@ use crate::api::params::{Params, TempoQuery, percent_decode};
 use crate::api::run::Api;
 use crate::api::run::previews::Previews;
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::client_identity::Client;
 
 /// An endpoint of the query port.
@@ -33,7 +33,7 @@ pub(crate) struct Route {
 }
 
 type Get = for<'a> fn(&'a Arc<Api>, Routed<'a>) -> Replying<'a>;
-type Post = for<'a> fn(&'a Arc<Api>, Routed<'a>, Received) -> Replying<'a>;
+type Post = for<'a> fn(&'a Arc<Api>, Routed<'a>, LingeringBody) -> Replying<'a>;
 type Replying<'a> = BoxFuture<'a, Result<Reply, ApiError>>;
 
 pub(super) enum Handler {

@@ -110,7 +110,7 @@ impl Api {
         if found.trace.is_empty() {
             return Err(ApiError::new(Kind::NotFound, format!("trace not found: {id}")));
         }
-        if found.is_cut {
+        if found.is_truncated {
             let bytes_max = caller.limits.trace_bytes_max.bytes();
             let limit = Limit::new("trace_bytes_max", bytes_max);
             let message =

@@ -84,7 +84,7 @@ impl Api {
         };
         let mut answer = self.run_trace(&caller, trace_id, params, mark).await?;
         admit_lookup(&answer)?;
-        if !answer.is_cut && !answer.is_picked {
+        if !answer.is_truncated && !answer.is_picked {
             answer.stats.missing.extend(
                 trace_size::limit_warning(trace_id, &answer.trace, &caller.limits)
                     .map(|text| Code::Refused.because(text)),
@@ -152,7 +152,7 @@ pub(crate) fn parse_pruning(params: &Params) -> Result<Option<Pruning>, ApiError
 /// A bare `tempopb.Trace`; in JSON its top-level field is `batches`.
 fn encode_v1(found: FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
     let answer = found.answer;
-    if answer.is_cut {
+    if answer.is_truncated {
         return Err(ApiError::new(
             Kind::AnswerTooLarge,
             trace_size::too_large(found.bytes_max),
@@ -197,7 +197,7 @@ fn encode_v2(found: FoundTrace, format: ResponseFormat, bytes_max: ByteSize) -> 
     };
     model::proto::write_bytes(&mut message, 2, &metrics.encode_to_vec());
     let mut reasons = answer.stats.missing.clone();
-    if answer.is_cut {
+    if answer.is_truncated {
         reasons.push(Reason::limit(trace_size::too_large(found.bytes_max)));
     }
     let (codes, mut reasons) = (partial_codes(&reasons), Reason::texts(&reasons));

@@ -22,7 +22,7 @@ use crate::api::answer::EncodedAnswer;
 use crate::api::params::refuse;
 use crate::api::run::Api;
 use backend::api_error::{ApiError, Kind};
-use net::Received;
+use net::LingeringBody;
 use net::small_body::read_bounded;
 
 const FILE_BYTES_MAX: usize = 16 << 20;
@@ -38,7 +38,7 @@ const BUSY: &str = "this node converts one file at a time, and was busy with oth
 const TOO_SLOW: &str = "the file was not converted within 30 s: `vivace import file` has no time limit";
 
 impl Api {
-    pub(crate) async fn trace_file(&self, body: Received) -> Result<EncodedAnswer, ApiError> {
+    pub(crate) async fn trace_file(&self, body: LingeringBody) -> Result<EncodedAnswer, ApiError> {
         let turn = tokio::time::timeout(UPLOAD_TIME_MAX, Arc::clone(&self.file_turn).acquire_owned()).await;
         let turn = turn.map_err(|_| ApiError::new(Kind::Throttled, BUSY))?;
         let file = read_bounded(body, FILE_BYTES_MAX, UPLOAD_TIME_MAX).await?;
@@ -113,7 +113,7 @@ fn assemble(request: &[u8], problems: &mut Vec<String>) -> Result<Vec<TraceAssem
     problems.extend(rejected.map(|(_, message)| message));
     let tenant = TenantId::new("file").expect("a valid name");
     let (mut traces, mut places, mut bytes) = (Vec::new(), HashMap::new(), 0);
-    let mut is_cut = false;
+    let mut is_truncated = false;
     for routed in scan.into_sub_batches(&tenant, BatchHash::of_request(&tenant, request)) {
         let contents = routed.sub_batch.contents()?;
         let resources = Vec::from_iter((0..contents.resource_count()).map(|at| HashedBlob::new(contents.resource(at))));
@@ -124,7 +124,7 @@ fn assemble(request: &[u8], problems: &mut Vec<String>) -> Result<Vec<TraceAssem
             let id = otlp::read_span(span.span, |_| Ok(())).map_err(invalid)?.trace_id;
             // Each trace repeats its resources, so the traces may be larger than the request.
             if bytes > 2 * OTLP_BYTES_MAX || (traces.len() == TRACES_MAX && !places.contains_key(id)) {
-                is_cut = true;
+                is_truncated = true;
                 continue;
             }
             let place = *places.entry(id.to_vec()).or_insert_with(|| {
@@ -141,7 +141,7 @@ fn assemble(request: &[u8], problems: &mut Vec<String>) -> Result<Vec<TraceAssem
             bytes += trace.bytes() - before;
         }
     }
-    if is_cut && problems.first().is_none_or(|first| first != TOO_MUCH) {
+    if is_truncated && problems.first().is_none_or(|first| first != TOO_MUCH) {
         problems.insert(0, TOO_MUCH.to_owned());
     }
     Ok(traces)

@@ -16,7 +16,7 @@ fn every_span_of_a_realistic_request_is_stored_unchanged() {
     assert_eq!(routed.iter().map(|r| r.shard.0).collect::<Vec<_>>(), [0, 1, 2, 3]);
 
     let mut found = Vec::new();
-    for Routed { shard, sub_batch } in &routed {
+    for RoutedBatch { shard, sub_batch } in &routed {
         let contents = sub_batch.contents().unwrap();
         let mut last = Vec::new();
         for frame in contents.spans() {

@@ -23,7 +23,7 @@ fn stored_times(spans: &[Times], received_unix_nanos: u64) -> (Vec<Times>, Outco
     };
     let found = scan(&body, &limits, one_shard).unwrap();
     let outcome = found.outcome().clone();
-    let header = |found: &[Routed]| {
+    let header = |found: &[RoutedBatch]| {
         let header = found[0].sub_batch.header();
         (header.start_min_unix_nanos, header.start_max_unix_nanos)
     };

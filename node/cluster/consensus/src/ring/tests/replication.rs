@@ -8,7 +8,7 @@ fn the_latest_results_are_kept_by_log_index() {
     let results = machine.results();
     let tick = || Payload::new(RingCommand::new(START, Body::Tick).encode());
     let mut apply = |index: u64, payload| {
-        let at = Applied {
+        let at = AppliedPosition {
             index: LogIndex(index),
             term: 1,
             is_own: false,

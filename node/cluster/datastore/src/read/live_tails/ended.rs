@@ -27,7 +27,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::sync::Arc;
 
-    use consensus::ring::{HashRange, RingView, Sealed};
+    use consensus::ring::{HashRange, RingView, SealedGeneration};
     use futures::FutureExt as _;
     use model::{Generation, NodeId, ShardId};
 
@@ -39,7 +39,7 @@ mod tests {
             shard: ShardId(0),
             generation: Generation(1),
         };
-        let sealed = Sealed {
+        let sealed = SealedGeneration {
             range: HashRange::of_shard(0, 1),
             members: BTreeSet::from([NodeId(1)]),
             last: None,

@@ -125,7 +125,7 @@ impl LiveTails {
 
 #[cfg(test)]
 mod tests {
-    use consensus::ring::{Sealed, ShardRecord};
+    use consensus::ring::{SealedGeneration, ShardRecord};
     use model::{Generation, ShardId};
 
     use super::*;
@@ -149,7 +149,7 @@ mod tests {
             shard: ShardId(1),
             generation: Generation(1),
         };
-        let sealed = Sealed {
+        let sealed = SealedGeneration {
             range: HashRange::of_shard(1, 2),
             members: [NodeId(7)].into(),
             last: None,

@@ -30,7 +30,7 @@ fn trace(id: &str, bytes: u64) -> ArchivedTrace {
     }
 }
 
-fn kind(outcome: Result<Changed, ApiError>) -> Option<Kind> {
+fn kind(outcome: Result<ChangedRecord, ApiError>) -> Option<Kind> {
     outcome.err().map(|error| error.kind)
 }
 

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use consensus::ring::{Body, RingState};
-use context::policies::Stored;
-use context::redactors::Hashing;
+use context::policies::PolicyRecords;
+use context::redactors::HashingRules;
 use model::TenantId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ pub(super) enum Record {
     },
     /// Spans that arrived before `until_unix_nanos` may have these hashes.
     Hashing {
-        of: Hashing,
+        of: HashingRules,
         until_unix_nanos: u64,
     },
     Retention {
@@ -153,7 +153,7 @@ impl Records {
                     continue;
                 }
                 (Err(_), Some((Kind::Hashing, fields))) => Record::Hashing {
-                    of: Hashing::of_unknown_rules(
+                    of: HashingRules::of_unknown_rules(
                         scope_in(&fields["of"]).unwrap_or_default(),
                         fields["of"]["key"].as_str().unwrap_or("unknown"),
                     ),
@@ -167,10 +167,10 @@ impl Records {
         records
     }
 
-    pub(super) fn stored(&self) -> Stored {
-        let mut stored = Stored {
+    pub(super) fn stored(&self) -> PolicyRecords {
+        let mut stored = PolicyRecords {
             unreadable: BTreeSet::from_iter(self.unreadable.values().cloned()),
-            ..Stored::default()
+            ..PolicyRecords::default()
         };
         for record in self.readable.values().cloned() {
             match record {
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn an_unreadable_hashing_may_have_hashed_anything() {
         let text = r#"{"hashing":{"of":{"tenant":"shop","rules":7,"key":"00"},"until_unix_nanos":1}}"#;
-        let expected = Hashing::of_unknown_rules(Some("shop".to_owned()), "00");
+        let expected = HashingRules::of_unknown_rules(Some("shop".to_owned()), "00");
         assert_eq!(read(&[("(hashing)1", text)]).stored().hashing, [expected]);
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Bucket, LegPartial, Measured, MetricsPartial};
+use super::{Bucket, LegPartial, MeasuredValues, MetricsPartial};
 use crate::ast::Function;
 use crate::metrics::MetricsPlan;
 use crate::metrics::sketch::Sketch;
@@ -43,8 +43,8 @@ impl LegPartial {
         let mut inexact = Vec::new();
         for (key, of_removed) in &removed.groups {
             let Some(timeline) = self.groups.get_mut(key) else {
-                let is_cut = self.cut.as_ref().is_some_and(|cut| key >= cut);
-                inexact.extend(of_removed.iter().map(|(index, _)| index).filter(|_| !is_cut));
+                let is_truncated = self.cut.as_ref().is_some_and(|cut| key >= cut);
+                inexact.extend(of_removed.iter().map(|(index, _)| index).filter(|_| !is_truncated));
                 continue;
             };
             for (index, removed) in of_removed.iter() {
@@ -82,9 +82,9 @@ impl Bucket {
     }
 }
 
-impl Measured {
+impl MeasuredValues {
     /// The minimum and the maximum stay.
-    fn subtract(&mut self, other: &Measured) {
+    fn subtract(&mut self, other: &MeasuredValues) {
         self.sum_ints = self.sum_ints.saturating_sub(other.sum_ints);
         self.sum_nanos = self.sum_nanos.saturating_sub(other.sum_nanos);
         self.sum_floats -= other.sum_floats;

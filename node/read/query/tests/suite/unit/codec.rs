@@ -26,7 +26,7 @@ use query::metrics::partial::Exemplar;
 use query::metrics::partial::GroupKey;
 use query::metrics::partial::LegPartial;
 use query::metrics::partial::Log2Bucket;
-use query::metrics::partial::Measured;
+use query::metrics::partial::MeasuredValues;
 use query::metrics::sketch::Sketch;
 use query::source::TimeRange;
 use query::value::SpanKind;
@@ -99,7 +99,7 @@ prop_compose! {
         let bucket = |count: u64| {
             let mut sketch = Sketch::default();
             measured.iter().for_each(|value| sketch.add(*value));
-            let measured = Measured {
+            let measured = MeasuredValues {
                 min: -1.5, max: 2.5, sum_ints: sums.0, sum_nanos: sums.1, sum_floats: 0.25,
                 sketch: Some(sketch),
                 powers: BTreeMap::from([(Log2Bucket { is_duration: true, exponent: Some(-3) }, count)]),

@@ -1,6 +1,6 @@
 //! Tests of `query::matcher`.
 
-use model::column::Verdict;
+use model::column::FilterOutcome;
 use query::matcher::Matcher;
 use query::value::CompareOp;
 use query::value::Static;
@@ -70,9 +70,9 @@ fn the_verdict_on_a_range_holds_for_each_value() {
         for (first, last) in [(0, 4), (4, 6), (5, 5), (6, 9)] {
             let all: Vec<bool> = (first..=last).map(|value| matcher.accepts_int(value)).collect();
             match matcher.accepts_range(first, last) {
-                Verdict::Yes => assert!(all.iter().all(|is_kept| *is_kept), "{op:?} {text} {first} {last}"),
-                Verdict::No => assert!(!all.contains(&true), "{op:?} {text} {first} {last}"),
-                Verdict::Unsure => {}
+                FilterOutcome::Yes => assert!(all.iter().all(|is_kept| *is_kept), "{op:?} {text} {first} {last}"),
+                FilterOutcome::No => assert!(!all.contains(&true), "{op:?} {text} {first} {last}"),
+                FilterOutcome::Unsure => {}
             }
         }
     }

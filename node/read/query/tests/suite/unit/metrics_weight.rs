@@ -1,7 +1,7 @@
 //! Tests of `query::metrics::weight`.
 
 use query::ast::Hint;
-use query::metrics::weight::{Sampled, Sampling, mix};
+use query::metrics::weight::{SampledUnit, Sampling, mix};
 use query::value::Static;
 
 #[test]
@@ -13,11 +13,11 @@ fn sampling_keeps_the_requested_fraction() {
     let sampling = Sampling::of(&[hint("sample", Static::Float(0.25))], false).unwrap();
     let kept = (0..100_000u64).filter(|i| mix(i * 1000) < sampling.threshold).count();
     assert!((24_000..26_000).contains(&kept), "{kept}");
-    assert_eq!((sampling.of, sampling.scale), (Sampled::Spans, 4.0));
+    assert_eq!((sampling.of, sampling.scale), (SampledUnit::Spans, 4.0));
     let of = |key, value, whole| Sampling::of(&[hint(key, value)], whole).map(|sampling| sampling.of);
-    assert_eq!(of("sample", Static::Float(0.5), true), Some(Sampled::Traces));
-    assert_eq!(of("trace_sample", Static::Float(0.5), false), Some(Sampled::Traces));
-    assert_eq!(of("span_sample", Static::Float(0.5), false), Some(Sampled::Spans));
+    assert_eq!(of("sample", Static::Float(0.5), true), Some(SampledUnit::Traces));
+    assert_eq!(of("trace_sample", Static::Float(0.5), false), Some(SampledUnit::Traces));
+    assert_eq!(of("span_sample", Static::Float(0.5), false), Some(SampledUnit::Spans));
     for value in [
         Static::Bool(true),
         Static::Float(1.0),

@@ -1,6 +1,6 @@
 //! Tests of `query::value`.
 
-use model::limit::Grouped;
+use model::limit::GroupedDigits;
 use query::limits;
 use query::value::Static;
 
@@ -15,7 +15,7 @@ fn long_texts_are_truncated() {
         let Static::Str(shown) = Static::str(&text).shown() else {
             panic!("a string stays a string")
         };
-        let note = format!("… [{} bytes; whole in its trace]", Grouped(text.len() as u64));
+        let note = format!("… [{} bytes; whole in its trace]", GroupedDigits(text.len() as u64));
         let prefix = shown.strip_suffix(&note).unwrap();
         assert!(
             text.starts_with(prefix) && (max - 1..=max).contains(&shown.len()),

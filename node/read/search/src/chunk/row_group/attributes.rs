@@ -20,7 +20,7 @@ use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, nested};
 type CachedKeys = HashMap<(usize, Scope), NameListKey>;
 
 /// The lists of strings that are cached for a block: those of all its columns, which a condition on any attribute tests in turn, and
-/// as many of its tail. The index bounds their bytes together.
+/// as many of its overflow. The index bounds their bytes together.
 const LISTS_MAX: usize = 2 * block::format::ATTRIBUTE_COLUMNS_MAX;
 
 /// Attached to an open block, and shared by all its row groups.
@@ -96,8 +96,8 @@ impl RowGroupChunk {
         rows: Option<&[u32]>,
     ) -> query::Result<NameList> {
         let (index, keys) = (self.block.index(), self.keys(scope)?);
-        let is_in_tail = |key: &str| {
-            block::RowGroup::attribute_columns(index, self.group, key.as_bytes()).contains(&Field::Tail.ordinal())
+        let is_in_overflow = |key: &str| {
+            block::RowGroup::attribute_columns(index, self.group, key.as_bytes()).contains(&Field::Overflow.ordinal())
         };
         let kept = match scope {
             Scope::Resource => index
@@ -106,8 +106,8 @@ impl RowGroupChunk {
             Scope::Span => {
                 let may_match = |key: &[u8]| std::str::from_utf8(key).is_ok_and(|key| (test.may_match)(&key.into()));
                 let mut columns = block::RowGroup::searched_columns(index, self.group, test.needle, may_match);
-                if keys.iter().any(|key| is_in_tail(key) && (test.may_match)(key)) {
-                    columns.push(Field::Tail.ordinal());
+                if keys.iter().any(|key| is_in_overflow(key) && (test.may_match)(key)) {
+                    columns.push(Field::Overflow.ordinal());
                 } else if columns.is_empty() {
                     return Ok(keys);
                 }
@@ -152,7 +152,7 @@ impl RowGroupChunk {
                 Some(keys) => texts(keys),
                 None => {
                     let mut keys = texts(index.known_span_keys());
-                    keys.extend(self.open_tail_keys()?);
+                    keys.extend(self.open_overflow_keys()?);
                     keys
                 }
             },

@@ -1,4 +1,4 @@
-//! Decodes the parts of a block that are stored as OTLP messages: attributes without a column of their own (the tail),
+//! Decodes the parts of a block that are stored as OTLP messages: attributes without a column of their own (the overflow),
 //! events and links.
 
 use std::sync::Arc;
@@ -12,49 +12,51 @@ use model::proto::Malformed;
 use model::table::RawRows;
 use query::source::{Chunk as _, ColumnRead, ColumnRef};
 
-use super::{RowGroupChunk, Stored, TailAttributes};
+use super::{OverflowAttributes, RowGroupChunk, Stored};
 use crate::caches::names::NameList;
 use crate::chunk::corrupt;
 use crate::chunk::nested::{self, Messages, Nested};
 
-/// Each lookup of a tail attribute reads the whole tail. After this many lookups the tail is decoded into columns once,
+/// Each lookup of an overflow attribute reads the whole overflow. After this many lookups the overflow is decoded into columns once,
 /// because `compare()` requests hundreds of keys.
-const TAIL_PASSES_MAX: usize = 4;
+const OVERFLOW_PASSES_MAX: usize = 4;
 
 type ListedKeys = Result<Vec<Arc<str>>, Malformed>;
 
 impl RowGroupChunk {
-    /// Counts a request for a tail attribute; true once decoding the whole tail is cheaper than one pass per key.
-    pub(super) fn wants_whole_tail(&self, key: &[u8]) -> bool {
-        !is_history(key) && self.tail_requests.fetch_add(1, Ordering::Relaxed) >= TAIL_PASSES_MAX
+    /// Counts a request for an overflow attribute; true once decoding the whole overflow is cheaper than one pass per key.
+    pub(super) fn wants_whole_overflow(&self, key: &[u8]) -> bool {
+        !is_history(key) && self.overflow_requests.fetch_add(1, Ordering::Relaxed) >= OVERFLOW_PASSES_MAX
     }
 
-    /// Skips the passes for single keys if more tail attributes are announced than those would serve.
-    pub(super) fn expect_tail(&self, columns: &[ColumnRef]) {
-        let is_in_tail = |column: &&ColumnRef| matches!(self.stored(column), Ok(Stored::Attribute(_, stored)) if stored.contains(&Field::Tail.ordinal()));
-        if columns.len() > TAIL_PASSES_MAX && columns.iter().filter(is_in_tail).nth(TAIL_PASSES_MAX).is_some() {
-            self.tail_requests.fetch_max(TAIL_PASSES_MAX, Ordering::Relaxed);
+    /// Skips the passes for single keys if more overflow attributes are announced than those would serve.
+    pub(super) fn expect_overflow(&self, columns: &[ColumnRef]) {
+        let is_in_overflow = |column: &&ColumnRef| matches!(self.stored(column), Ok(Stored::Attribute(_, stored)) if stored.contains(&Field::Overflow.ordinal()));
+        if columns.len() > OVERFLOW_PASSES_MAX
+            && columns.iter().filter(is_in_overflow).nth(OVERFLOW_PASSES_MAX).is_some()
+        {
+            self.overflow_requests.fetch_max(OVERFLOW_PASSES_MAX, Ordering::Relaxed);
         }
     }
 
-    /// The tail without its histories, decoded into columns.
-    pub(super) fn tail(&self) -> query::Result<&TailAttributes> {
-        if let Some(tail) = self.tail.get() {
-            self.use_columns(&[Field::Tail.ordinal()])?;
-            return Ok(tail);
+    /// The overflow without its histories, decoded into columns.
+    pub(super) fn overflow(&self) -> query::Result<&OverflowAttributes> {
+        if let Some(overflow) = self.overflow.get() {
+            self.use_columns(&[Field::Overflow.ordinal()])?;
+            return Ok(overflow);
         }
-        let tail = self.fetch_fields(&[Field::Tail], |rows| {
-            match self.fetch_context.budget.reserve(streamed_tail_bytes(rows)?) {
-                Ok(_decoding) => rows.tail_attributes_where(|key| !is_history(key)).map(Ok),
+        let overflow = self.fetch_fields(&[Field::Overflow], |rows| {
+            match self.fetch_context.budget.reserve(streamed_overflow_bytes(rows)?) {
+                Ok(_decoding) => rows.overflow_attributes_where(|key| !is_history(key)).map(Ok),
                 Err(refusal) => Ok(Err(refusal)),
             }
         })??;
         let of = |(key, columns): (&Vec<u8>, &Vec<Column>)| {
             key.len() + 64 + columns.iter().map(Column::heap_bytes).sum::<usize>()
         };
-        self.hold(tail.iter().map(of).sum())?;
+        self.hold(overflow.iter().map(of).sum())?;
         // If another thread set it first, the value is the same.
-        Ok(self.tail.get_or_init(|| tail))
+        Ok(self.overflow.get_or_init(|| overflow))
     }
 
     /// Whether the index, or the keys cached by earlier scans, show that no event or link of the row group has an
@@ -94,12 +96,12 @@ impl RowGroupChunk {
         Ok(self.cache_keys(group, scope, keys.map_err(damaged)?))
     }
 
-    /// Keys in the tail, if the block's catalogue does not list all of them.
-    pub(super) fn open_tail_keys(&self) -> query::Result<Vec<Arc<str>>> {
-        if !self.fence().is_some_and(|fence| fence.tail_is_open) {
+    /// Keys in the overflow, if the block's catalogue does not list all of them.
+    pub(super) fn open_overflow_keys(&self) -> query::Result<Vec<Arc<str>>> {
+        if !self.fence().is_some_and(|fence| fence.overflow_is_open) {
             return Ok(Vec::new());
         }
-        let keys = self.keys_in(Field::Tail, nested::tail_keys)?;
+        let keys = self.keys_in(Field::Overflow, nested::overflow_keys)?;
         self.fetch_context.budget.check()?;
         keys.map_err(|error| corrupt("attributes of a block", error))
     }
@@ -163,11 +165,11 @@ pub(super) fn is_history(key: &[u8]) -> bool {
     model::llm_messages::is_key(key) && !model::key_pattern::is_numbered(key)
 }
 
-/// The bytes of a streamed tail's values, without its histories. Any other tail is charged by the size of its pages.
-fn streamed_tail_bytes(row_group: &RowGroup) -> block::Result<usize> {
+/// The bytes of a streamed overflow's values, without its histories. Any other overflow is charged by the size of its pages.
+fn streamed_overflow_bytes(row_group: &RowGroup) -> block::Result<usize> {
     let mut bytes = 0;
-    if row_group.is_streamed(Field::Tail) {
-        row_group.each_row(Field::Tail, &(0..row_group.len() as u32), |_, fields| {
+    if row_group.is_streamed(Field::Overflow) {
+        row_group.each_row(Field::Overflow, &(0..row_group.len() as u32), |_, fields| {
             for pair in otlp::attributes(fields, span_field::ATTRIBUTES) {
                 let (key, value) = pair?;
                 bytes += if is_history(key) { 0 } else { value.len() };

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use block::{Columns, Field, RowGroup};
 use hashbrown::HashSet;
 use model::TraceId;
-use model::column::{Cell, Column, ColumnCow, Verdict};
+use model::column::{Column, ColumnCow, FilterOutcome, RowValue};
 use model::parts::{self, Completion};
-use query::source::{Chunk as _, ColumnRead, ColumnRef, Distinct, Expected};
+use query::source::{Chunk as _, ColumnRead, ColumnRef, ColumnValues, ExpectedReads};
 
 use super::{RowGroupChunk, read_error};
 use crate::caches::row_groups::{CopiesPart, ResourceIdsPart};
 use crate::chunk::folded::{Foldable, unfinished_column};
 
 impl Foldable for RowGroupChunk {
-    fn prefetch_members(&self, expected: &Expected, rows: &[u32]) -> query::Result<()> {
+    fn prefetch_members(&self, expected: &ExpectedReads, rows: &[u32]) -> query::Result<()> {
         let resources = (!self.is_cached(ResourceIdsPart)).then_some(Field::Resource.ordinal());
         self.prefetch(expected, rows, resources.as_slice())
     }
@@ -32,9 +32,9 @@ impl Foldable for RowGroupChunk {
 impl RowGroupChunk {
     /// Prefetches the span ids of `rows`. The few stored parent ids lie right after them, and so cost no request now.
     pub(crate) fn prefetch_span_ids(&self, rows: &[u32]) -> query::Result<()> {
-        let expected = Expected {
+        let expected = ExpectedReads {
             columns: vec![ColumnRef::SpanId],
-            ..Expected::default()
+            ..ExpectedReads::default()
         };
         let is_fetched = !self.missing_columns(&expected, rows)?.is_empty();
         self.prefetch(
@@ -73,9 +73,9 @@ impl RowGroupChunk {
                 end = rows.end;
                 // Sorting a trace's ids rules out nearly all traces, faster than hashing them.
                 sorted.clear();
-                sorted.extend(rows.clone().map(|row| u64::from_le_bytes(Cell::at(&ids, row).id())));
+                sorted.extend(rows.clone().map(|row| u64::from_le_bytes(RowValue::at(&ids, row).id())));
                 sorted.sort_unstable();
-                let keys = rows.map(|row| (Cell::at(&ids, row).id(), Cell::at(&kinds, row).int() as u8));
+                let keys = rows.map(|row| (RowValue::at(&ids, row).id(), RowValue::at(&kinds, row).int() as u8));
                 if !sorted.is_sorted_by(|a, b| a < b) && !parts::repeated(keys).is_empty() {
                     found.insert(traces[trace[0] as usize]);
                 }
@@ -100,12 +100,18 @@ impl RowGroupChunk {
     /// The column [`ColumnRef::Unfinished`]. No part has a positive duration, so the small column of duration buckets leaves few
     /// rows to be read.
     pub(super) fn read_unfinished(&self) -> query::Result<Vec<Column>> {
-        let lowest = |buckets: Distinct<'_>| match buckets {
-            Distinct::Ranges(ranges) => {
-                let verdict = |(first, _): &(i64, i64)| if *first <= 0 { Verdict::Unsure } else { Verdict::No };
+        let lowest = |buckets: ColumnValues<'_>| match buckets {
+            ColumnValues::Ranges(ranges) => {
+                let verdict = |(first, _): &(i64, i64)| {
+                    if *first <= 0 {
+                        FilterOutcome::Unsure
+                    } else {
+                        FilterOutcome::No
+                    }
+                };
                 ranges.iter().map(verdict).collect()
             }
-            Distinct::Values(values) => vec![Verdict::Unsure; values.len()],
+            ColumnValues::Values(values) => vec![FilterOutcome::Unsure; values.len()],
         };
         let all = vec![u64::MAX; self.row_count().div_ceil(64)];
         let mut rows: Vec<u32> = (0..self.row_count() as u32).collect();
@@ -118,7 +124,7 @@ impl RowGroupChunk {
             });
         }
         let durations = self.read_column(ColumnRead::at(&ColumnRef::Duration, &rows))?;
-        rows.retain(|row| Cell::at(&durations, *row).int() <= 0);
+        rows.retain(|row| RowValue::at(&durations, *row).int() <= 0);
         let read = |column| self.read_column(ColumnRead::at(column, &rows));
         let (starts, kinds, names) = (
             read(&ColumnRef::Start)?,
@@ -126,8 +132,8 @@ impl RowGroupChunk {
             read(&ColumnRef::Name)?,
         );
         Ok(unfinished_column(rows.iter().copied().map(|row| {
-            let [start, duration, kind] = [&starts, &durations, &kinds].map(|column| Cell::at(column, row).int());
-            let is_nameless = || Cell::at(&names, row).bytes().is_empty();
+            let [start, duration, kind] = [&starts, &durations, &kinds].map(|column| RowValue::at(column, row).int());
+            let is_nameless = || RowValue::at(&names, row).bytes().is_empty();
             (
                 row,
                 Completion::of(start.cast_unsigned(), duration, kind as u8, is_nameless),

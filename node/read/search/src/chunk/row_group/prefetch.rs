@@ -2,7 +2,7 @@
 
 use block::{Field, RowGroup};
 use model::Scope;
-use query::source::{Chunk as _, ColumnRef, Expected};
+use query::source::{Chunk as _, ColumnRef, ExpectedReads};
 
 use super::trees::SHARED_ID_HINTS;
 use super::{RowGroupChunk, Stored, read_together};
@@ -13,7 +13,7 @@ use crate::error::is_unreadable;
 /// known. A read error is reported later, when the column is used.
 pub(crate) fn prefetch_all<'c>(
     chunks: impl Iterator<Item = (&'c RowGroupChunk, Vec<u32>)>,
-    expected: &Expected,
+    expected: &ExpectedReads,
 ) -> query::Result<()> {
     read_together(
         chunks.map(|(chunk, rows)| (rows, chunk)),
@@ -24,7 +24,7 @@ pub(crate) fn prefetch_all<'c>(
 
 impl RowGroupChunk {
     /// Fetches with one round trip the file's `others` columns, and those that are missing for `expected` at `rows`.
-    pub(super) fn prefetch(&self, expected: &Expected, rows: &[u32], others: &[usize]) -> query::Result<()> {
+    pub(super) fn prefetch(&self, expected: &ExpectedReads, rows: &[u32], others: &[usize]) -> query::Result<()> {
         self.charge(&self.uncharged_columns(expected)?)?;
         if self.local().is_some() {
             return Ok(());
@@ -70,7 +70,7 @@ impl RowGroupChunk {
     }
 
     /// The file's columns that are still to be charged for `expected`, cached or not.
-    pub(super) fn uncharged_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
+    pub(super) fn uncharged_columns(&self, expected: &ExpectedReads) -> query::Result<Vec<usize>> {
         let mut columns = self.expected_columns(expected)?;
         let charged = self.charged.lock();
         columns.retain(|column| !charged.contains(column));
@@ -78,7 +78,7 @@ impl RowGroupChunk {
     }
 
     /// The file's columns that are still to be fetched for `expected`, at `rows` if any are given.
-    pub(super) fn missing_columns(&self, expected: &Expected, rows: &[u32]) -> query::Result<Vec<usize>> {
+    pub(super) fn missing_columns(&self, expected: &ExpectedReads, rows: &[u32]) -> query::Result<Vec<usize>> {
         let are_few = !rows.is_empty() && 2 * rows.len() <= self.row_count();
         let is_cached = |column: &ColumnRef| {
             let of_rows = || RowsPart {
@@ -87,7 +87,7 @@ impl RowGroupChunk {
             };
             self.is_cached(ColumnPart(column.clone())) || (are_few && self.is_cached(of_rows()))
         };
-        let uncached = Expected {
+        let uncached = ExpectedReads {
             columns: expected
                 .columns
                 .iter()
@@ -105,7 +105,7 @@ impl RowGroupChunk {
     }
 
     /// The file's columns for the expected parts that this chunk lacks.
-    fn expected_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
+    fn expected_columns(&self, expected: &ExpectedReads) -> query::Result<Vec<usize>> {
         let mut columns = Vec::new();
         if expected.traces && self.traces.get().is_none() {
             columns.extend([Field::TraceId.ordinal(), Field::TraceStart.ordinal()]);
@@ -140,14 +140,14 @@ impl RowGroupChunk {
         Ok(columns)
     }
 
-    /// Adds the file columns that `column` is certain to need. The tail, events and links are left out: they are large
+    /// Adds the file columns that `column` is certain to need. The overflow, events and links are left out: they are large
     /// and may not have to be read.
     pub(super) fn stored_columns(&self, column: &ColumnRef, out: &mut Vec<usize>) -> query::Result<()> {
         match self.stored(column)? {
             Stored::Field(field) | Stored::Owner(field, _) => out.push(field.ordinal()),
             Stored::Start => out.extend([Field::TraceStart, Field::Start].map(Field::ordinal)),
             Stored::Attribute(_, columns) => {
-                out.extend(columns.iter().filter(|column| **column != Field::Tail.ordinal()))
+                out.extend(columns.iter().filter(|column| **column != Field::Overflow.ordinal()))
             }
             Stored::ScopeText(_) => out.push(Field::Scope.ordinal()),
             Stored::Nested(_) | Stored::Unfinished | Stored::Absent | Stored::TraceId => {}

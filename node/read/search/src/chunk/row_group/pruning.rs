@@ -7,7 +7,7 @@ use block::{AttributeKey, GroupContents, RowGroup};
 use hashbrown::HashSet;
 use model::column::DictView;
 use model::{Scope, TraceId, Value, ValueType};
-use query::source::{ColumnRef, Distinct};
+use query::source::{ColumnRef, ColumnValues};
 use query::value::{Static, Status};
 use shard::read::blocks::OpenBlock;
 
@@ -134,18 +134,18 @@ impl RowGroupChunk {
     }
 
     /// See [`query::source::Chunk::may_satisfy`].
-    pub(super) fn index_allows(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
+    pub(super) fn index_allows(&self, column: &ColumnRef, accepts: &dyn Fn(ColumnValues<'_>) -> bool) -> bool {
         let index = self.block.index();
         let accepts_listed = || {
             let listed = self.listed_texts(column);
-            listed.is_none_or(|texts| accepts(Distinct::Values(texts.view())))
+            listed.is_none_or(|texts| accepts(ColumnValues::Values(texts.view())))
         };
         match column {
             ColumnRef::Name => accepts_listed(),
             ColumnRef::Attribute(scope @ (Scope::Event | Scope::Link), key) => !self.lacks_nested(*scope, key),
             ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
                 self.owners_allow(*scope, key, |values| {
-                    accepts(Distinct::Values(DictView::Values(values)))
+                    accepts(ColumnValues::Values(DictView::Values(values)))
                 })
             }
             ColumnRef::Attribute(Scope::Span, key) if !index.may_have_key(key.as_bytes()) => false,
@@ -153,14 +153,14 @@ impl RowGroupChunk {
                 use ValueType::{Bool, Double, Int, Raw, String};
                 [String, Int, Double, Bool, Raw].into_iter().any(|value_type| {
                     let attribute = AttributeKey::new(key.as_bytes(), value_type);
-                    let is_in_tail = index.tail_may_hold(self.group, &attribute);
+                    let is_in_overflow = index.overflow_may_hold(self.group, &attribute);
                     match value_type {
-                        _ if !is_in_tail && index.attribute_column(&attribute).is_none() => false,
+                        _ if !is_in_overflow && index.attribute_column(&attribute).is_none() => false,
                         String => accepts_listed(),
                         // The range covers only the attribute's own column.
-                        Int if !is_in_tail => {
+                        Int if !is_in_overflow => {
                             let range = index.catalogue_entry(&attribute).and_then(|(_, entry)| entry.range);
-                            range.is_none_or(|(low, high)| accepts(Distinct::Ranges(&[(low as i64, high as i64)])))
+                            range.is_none_or(|(low, high)| accepts(ColumnValues::Ranges(&[(low as i64, high as i64)])))
                         }
                         Int | Double | Bool | Raw => true,
                     }

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use block::{Field, RowGroup};
-use model::column::{Dict, DictView, Seconds, Sorted, Verdict};
-use query::source::{Chunk as _, ColumnRef, Distinct};
+use model::column::{Dict, DictView, FilterBitmaps, FilterOutcome, Seconds};
+use query::source::{Chunk as _, ColumnRef, ColumnValues};
 
 use super::{RowGroupChunk, Stored};
 use crate::caches::row_groups::{Part as _, SecondsPart};
 
-type Predicate<'a> = &'a dyn Fn(Distinct<'_>) -> Vec<Verdict>;
+type Predicate<'a> = &'a dyn Fn(ColumnValues<'_>) -> Vec<FilterOutcome>;
 
 impl RowGroupChunk {
     /// See [`query::source::Chunk::sort_rows`].
@@ -19,7 +19,7 @@ impl RowGroupChunk {
         column: &ColumnRef,
         wanted: &[u64],
         predicate: Predicate<'_>,
-    ) -> query::Result<Option<Sorted>> {
+    ) -> query::Result<Option<FilterBitmaps>> {
         // Durations are filtered by their buckets even if they are cached, because buckets are charged less.
         let is_decoded = match column {
             ColumnRef::Duration => self.columns.lock().contains_key(column),
@@ -28,8 +28,8 @@ impl RowGroupChunk {
         if is_decoded {
             return Ok(None);
         }
-        let values = |dict: &Dict| predicate(Distinct::Values(dict.view()));
-        let sort_by = |field, predicate: &dyn Fn(&Dict) -> Vec<Verdict>| {
+        let values = |dict: &Dict| predicate(ColumnValues::Values(dict.view()));
+        let sort_by = |field, predicate: &dyn Fn(&Dict) -> Vec<FilterOutcome>| {
             self.fetch_fields(&[field], |row_group| row_group.sort_rows_by(field, wanted, predicate))
         };
         match self.stored(column)? {
@@ -41,24 +41,26 @@ impl RowGroupChunk {
             }
             Stored::Field(field @ (Field::Kind | Field::Status)) => sort_by(field, &values),
             Stored::Field(Field::Duration) => {
-                let ranges = |dict: &Dict| predicate(Distinct::Ranges(&duration_ranges(dict)));
+                let ranges = |dict: &Dict| predicate(ColumnValues::Ranges(&duration_ranges(dict)));
                 sort_by(Field::DurationBucket, &ranges)
             }
-            Stored::Attribute(_, columns) if columns.len() == 1 && columns[0] != Field::Tail.ordinal() => {
+            Stored::Attribute(_, columns) if columns.len() == 1 && columns[0] != Field::Overflow.ordinal() => {
                 self.fetch(&columns, |row_group| row_group.sort_rows(columns[0], wanted, &values))
             }
             Stored::Owner(field, owners) => {
-                let verdicts = predicate(Distinct::Values(DictView::Values(owners.distinct())));
+                let verdicts = predicate(ColumnValues::Values(DictView::Values(owners.distinct())));
                 let verdict = |id: Option<i64>| {
                     verdicts
                         .get(*owners.codes().get(usize::try_from(id?).ok()?)? as usize)
                         .copied()
                 };
                 sort_by(field, &|ids| {
-                    numbers(ids).map(|id| verdict(id).unwrap_or(Verdict::No)).collect()
+                    numbers(ids)
+                        .map(|id| verdict(id).unwrap_or(FilterOutcome::No))
+                        .collect()
                 })
             }
-            Stored::Absent => Ok(Some(Sorted {
+            Stored::Absent => Ok(Some(FilterBitmaps {
                 kept: vec![0; self.row_count().div_ceil(64)],
                 unsure: Vec::new(),
             })),
@@ -73,7 +75,13 @@ impl RowGroupChunk {
         }
         let is_top = |distances: &Dict| {
             numbers(distances)
-                .map(|distance| if distance == Some(0) { Verdict::Yes } else { Verdict::No })
+                .map(|distance| {
+                    if distance == Some(0) {
+                        FilterOutcome::Yes
+                    } else {
+                        FilterOutcome::No
+                    }
+                })
                 .collect()
         };
         let (field, all) = (Field::ParentDistance, vec![u64::MAX; self.row_count().div_ceil(64)]);

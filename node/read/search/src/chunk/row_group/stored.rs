@@ -16,7 +16,7 @@ pub(super) enum Stored<'c> {
     Field(Field),
     /// In [`Field::Start`], which is decoded together with [`Field::TraceStart`].
     Start,
-    /// A span attribute: its key, and the file's columns that may hold it. The tail comes last.
+    /// A span attribute: its key, and the file's columns that may hold it. The overflow comes last.
     Attribute(&'c [u8], Vec<usize>),
     /// An attribute of resources or scopes: the column that gives each row's owner, and the value of each owner.
     Owner(Field, Arc<OwnerValues>),

@@ -1,4 +1,4 @@
-//! Reads a tail or events with LLM messages, which may expand a thousandfold, and charges their memory before it is allocated.
+//! Reads an overflow or events with LLM messages, which may expand a thousandfold, and charges their memory before it is allocated.
 //!
 //! The charge is a reservation that later reads use again and that a retained column takes over. So a chunk pays for the
 //! columns that it keeps, and for the largest that it was asked for once.
@@ -13,7 +13,7 @@ use query::source::Chunk as _;
 use super::RowGroupChunk;
 use super::messages::is_history;
 use crate::chunk::gather::last_values;
-use crate::chunk::nested::Typed;
+use crate::chunk::nested::ValuesByType;
 
 impl RowGroupChunk {
     /// Decodes a span attribute from the file's `columns`, at least at the ascending `rows`, or at all.
@@ -23,33 +23,38 @@ impl RowGroupChunk {
         columns: &[usize],
         rows: Option<&[u32]>,
     ) -> query::Result<Vec<Column>> {
-        let is_in_tail = columns.contains(&Field::Tail.ordinal());
-        let may_be_large = is_in_tail && is_history(key);
+        let is_in_overflow = columns.contains(&Field::Overflow.ordinal());
+        let may_be_large = is_in_overflow && is_history(key);
         let found = self.fetch(columns, |row_group| {
-            if !may_be_large || !row_group.is_streamed(Field::Tail) {
+            if !may_be_large || !row_group.is_streamed(Field::Overflow) {
                 return match rows {
                     Some(rows) => row_group.attribute_at(key, rows).map(Ok),
                     None => row_group.attribute(key).map(Ok),
                 };
             }
-            let tail = self.stream(row_group, Field::Tail, Typed::with_capacity, |values, row, fields| {
-                if rows.is_some_and(|rows| rows.binary_search(&row).is_err()) {
-                    return Ok(0);
-                }
-                let mut bytes = 0;
-                for pair in otlp::attributes(fields, span_field::ATTRIBUTES) {
-                    let (other, value) = pair?;
-                    if other == key {
-                        bytes += value.len();
-                        values.push(row, ValueRef::from_any_value(value)?);
+            let overflow = self.stream(
+                row_group,
+                Field::Overflow,
+                ValuesByType::with_capacity,
+                |values, row, fields| {
+                    if rows.is_some_and(|rows| rows.binary_search(&row).is_err()) {
+                        return Ok(0);
                     }
-                }
-                Ok(bytes)
-            })?;
-            let own = row_group.attribute_outside_tail(key)?;
-            Ok(tail.map(|tail| own.into_iter().chain(tail.into_columns()).collect()))
+                    let mut bytes = 0;
+                    for pair in otlp::attributes(fields, span_field::ATTRIBUTES) {
+                        let (other, value) = pair?;
+                        if other == key {
+                            bytes += value.len();
+                            values.push(row, ValueRef::from_any_value(value)?);
+                        }
+                    }
+                    Ok(bytes)
+                },
+            )?;
+            let own = row_group.attribute_outside_overflow(key)?;
+            Ok(overflow.map(|overflow| own.into_iter().chain(overflow.into_columns()).collect()))
         })??;
-        Ok(if is_in_tail {
+        Ok(if is_in_overflow {
             last_values(found, self.row_count())
         } else {
             found

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use block::{Field, RowGroup};
-use model::column::{Cell, ColumnCow, ColumnView, Rows, Values};
+use model::column::{ColumnCow, ColumnView, RowValue, Rows, Values};
 use query::source::{Chunk as _, ColumnRead, ColumnRef, Preorder};
 
 use super::RowGroupChunk;
@@ -66,8 +66,8 @@ impl RowGroupChunk {
             return Ok(self.preorder()?.map(of));
         }
         let columns = self.read_column(ColumnRead::at(&ColumnRef::ParentDistance, rows))?;
-        let distance = |row: &u32| match Cell::at(&columns, *row) {
-            Cell::Int(distance) => u32::try_from(distance).ok(),
+        let distance = |row: &u32| match RowValue::at(&columns, *row) {
+            RowValue::Int(distance) => u32::try_from(distance).ok(),
             _ => None,
         };
         let distances: Option<_> = rows.iter().map(distance).collect();

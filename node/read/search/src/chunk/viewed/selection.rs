@@ -1,6 +1,6 @@
 //! The rows of a chunk that a view shows, and their trees.
 
-use model::column::{Cell, Column, OwnedValues};
+use model::column::{Column, OwnedValues, RowValue};
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRead, ColumnRef, Preorder};
 use query::view::{Grants, View};
@@ -86,8 +86,8 @@ impl Selection {
         parents.dedup();
         let named = chunk.read_column(ColumnRead::at(&ColumnRef::ParentSpanId, &self.stored_rows(&rows)))?;
         let ids = chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, &parents))?;
-        let parent_id = |row: u32| match Cell::at(&named, self.rows[row as usize]) {
-            Cell::Absent => Some((row, Cell::at(&ids, foreign_parent(row)?).id())),
+        let parent_id = |row: u32| match RowValue::at(&named, self.rows[row as usize]) {
+            RowValue::Absent => Some((row, RowValue::at(&ids, foreign_parent(row)?).id())),
             named => Some((row, named.id())),
         };
         let (rows, ids): (Vec<_>, _) = rows.iter().copied().filter_map(parent_id).unzip();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::Value;
-use model::column::{Cell, Column, Dict, DictView, NULL_ID, OwnedValues, Values, slice_at};
+use model::column::{Column, Dict, DictView, NULL_ID, OwnedValues, RowValue, Values, slice_at};
 use model::otlp::edit::Message;
 use model::table::RawRows;
 use query::source::ColumnRef;
@@ -33,7 +33,7 @@ pub(super) fn censor(
         }
         ColumnRef::Status if view.has_outlines() => {
             let stored = Vec::from_iter(columns.drain(..).map(Arc::new).map(model::column::ColumnCow::Owned));
-            let status = |(row, grants): (u32, &Grants)| match Cell::at(&stored, row).int() {
+            let status = |(row, grants): (u32, &Grants)| match RowValue::at(&stored, row).int() {
                 status if *grants != 0 || status == ERROR => status,
                 _ => 0,
             };

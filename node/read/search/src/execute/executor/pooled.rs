@@ -28,7 +28,7 @@ use tokio::time::Instant;
 
 use super::Shared;
 use super::remote::{Origin, RemoteOutcome, stays_local};
-use crate::distributed::remote_plan::Hidden;
+use crate::distributed::remote_plan::HiddenTraceList;
 use crate::distributed::remote_scan::RemoteScanners;
 use crate::distributed::scan_request::{RowGroups, ScanRequest};
 use crate::distributed::scanner_pool::{Order, PoolUse, Scanner, TURNS};
@@ -201,7 +201,7 @@ impl Dispatch<'_> {
         scanner.id
     }
 
-    /// Claims the scanner's next jobs. Empty if none is pending, or if the scanner has failed while this attempt waited.
+    /// Assigns the scanner's next jobs. Empty if none is pending, or if the scanner has failed while this attempt waited.
     fn take(&self, scanner: &Scanner) -> Vec<usize> {
         let (scanners, jobs) = (self.pool.scanners(), &self.shared.jobs);
         let groups_max = self.pool.groups_max(scanner).min(GROUPS_MAX);
@@ -279,7 +279,10 @@ impl Dispatch<'_> {
             return None;
         };
         let blocks = shared.snapshot.view.encode_for_scan(groups.keys().copied());
-        let (query, groups) = (shared.scan_query(plan, Hidden::Listed(hidden)), Vec::from_iter(groups));
+        let (query, groups) = (
+            shared.scan_query(plan, HiddenTraceList::Listed(hidden)),
+            Vec::from_iter(groups),
+        );
         Some(Order {
             tenant: query.tenant.clone(),
             blocks: blocks.into(),

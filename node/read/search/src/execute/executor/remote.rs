@@ -20,7 +20,7 @@ use query::reason::{Code, Reason};
 
 use super::Shared;
 use super::selectivity::is_clustered;
-use crate::distributed::remote_plan::{Hidden, RemotePlan};
+use crate::distributed::remote_plan::{HiddenTraceList, RemotePlan};
 use crate::distributed::remote_scan::{RemoteScanResponse, RemoteScanners};
 use crate::distributed::scan_request::{RowGroups, ScanQuery, ScanRequest};
 use crate::distributed::scanner_pool::PoolUse;
@@ -51,7 +51,7 @@ pub(super) enum RemoteOutcome {
     Failed,
 }
 
-/// The positions of unclaimed jobs.
+/// The positions of unassigned jobs.
 #[derive(Debug, Default)]
 pub struct PendingJobs {
     local: BTreeSet<usize>,
@@ -335,7 +335,7 @@ impl Shared {
     }
 
     /// The query for another process, with the bytes and spans that it has not spent.
-    pub(super) fn scan_query(&self, plan: RemotePlan, hidden: Hidden) -> ScanQuery {
+    pub(super) fn scan_query(&self, plan: RemotePlan, hidden: HiddenTraceList) -> ScanQuery {
         ScanQuery {
             tenant: self.snapshot.tenant.clone(),
             plan,
@@ -352,7 +352,7 @@ impl Shared {
         let Some(((plan, floor), split)) = self.operator.remote_plan().zip(split) else {
             return RemoteOutcome::Failed;
         };
-        let hidden = Hidden::of(&self.snapshot.hidden, &self.snapshot.hidden_by, |trace| {
+        let hidden = HiddenTraceList::of(&self.snapshot.hidden, &self.snapshot.hidden_by, |trace| {
             let may_hold = |job: &Job| matches!(job, Job::RowGroup { block, .. } if block.may_contain_trace(trace));
             taken.iter().filter_map(|at| self.jobs.get(*at)).any(may_hold)
         });

@@ -6,10 +6,10 @@
 //! Invariant: bounds only err towards a match, and do not depend on how the spans of a trace are folded.
 
 use model::TraceId;
-use model::column::Cell;
+use model::column::RowValue;
 use model::table::Prefix;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRead, ColumnRef, Expected, Reuse};
+use query::source::{Chunk, ColumnRead, ColumnRef, ExpectedReads, Reuse};
 use query::trace_reader::TraceReader;
 use query::{Marks, Prefilter};
 
@@ -121,7 +121,7 @@ impl Demands<'_> {
         let longest = chunk.longest_trace_nanos().unwrap_or(u64::MAX);
         let mut pieces = self.marked(chunk, runs, budget)?;
         for (run, bounds) in &mut pieces {
-            let is_error = |row| Cell::at(&statuses, row).int() == ERROR;
+            let is_error = |row| RowValue::at(&statuses, row).int() == ERROR;
             bounds.has_failure_sign = all_have_signs || (reads_statuses && run.rows.clone().any(is_error));
             bounds.extent = match starts.get(ordinals[run.rows.start as usize] as usize) {
                 Some(&start @ 1..) => Extent {
@@ -193,9 +193,9 @@ pub(super) fn exact_extents(chunk: &dyn Chunk, runs: &[Run]) -> query::Result<Ve
     let extent_of = |run: &Run| {
         let mut extent = Extent::default();
         for row in run.rows.clone() {
-            let start = Cell::at(&starts, row).int().cast_unsigned();
-            let end = match Cell::at(&parts, row) {
-                Cell::Absent => start.saturating_add_signed(Cell::at(&durations, row).int().max(0)),
+            let start = RowValue::at(&starts, row).int().cast_unsigned();
+            let end = match RowValue::at(&parts, row) {
+                RowValue::Absent => start.saturating_add_signed(RowValue::at(&durations, row).int().max(0)),
                 // A part may be of a span that is still running.
                 _ => u64::MAX,
             };
@@ -207,10 +207,10 @@ pub(super) fn exact_extents(chunk: &dyn Chunk, runs: &[Run]) -> query::Result<Ve
 }
 
 /// The columns that [`exact_extents`] reads.
-pub(super) fn expected_times() -> Expected {
-    Expected {
+pub(super) fn expected_times() -> ExpectedReads {
+    ExpectedReads {
         columns: vec![ColumnRef::Start, ColumnRef::Duration],
-        ..Expected::default()
+        ..ExpectedReads::default()
     }
 }
 

@@ -110,7 +110,7 @@ impl<'a> Slicer<'a> {
         loop {
             let count = self.traces_at_once.min(self.traces.len());
             let loaded = self.load(self.traces[..count].into()).await?;
-            if !loaded.is_cut {
+            if !loaded.is_truncated {
                 self.traces.drain(..count);
                 return Ok(loaded);
             }
@@ -142,7 +142,7 @@ impl<'a> Slicer<'a> {
                 &mut loaded.missing,
             )
             .await;
-            holders.retain(|block| !loaded.is_cut && traces.iter().any(|trace| block.may_hold(trace)));
+            holders.retain(|block| !loaded.is_truncated && traces.iter().any(|trace| block.may_hold(trace)));
             let holders = Vec::from_iter(holders.into_iter().map(|block| block.record));
             let mut rest = holders.as_slice();
             while !rest.is_empty() {
@@ -165,7 +165,7 @@ impl<'a> Slicer<'a> {
         bytes_max: u64,
     ) -> Result<WholeTrace> {
         for group in 0..block.index().fences().len() {
-            if loaded.is_cut {
+            if loaded.is_truncated {
                 break;
             }
             match fetch(block, group, traces).await {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use counts::{Counts, Plan};
 use query::budget::Budget;
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 use summaries::CountSums;
 
 use super::empty_sums;
@@ -66,7 +66,7 @@ impl Key for CorrectionSumKey {
         sum.added.heap_bytes() + sum.removed.heap_bytes() + of_references + texts + EMPTY_SUM_BYTES
     }
 
-    fn is_current(&self, _: &Self::Value, _: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, _: &CatalogContents<'_>) -> bool {
         self.corrections
             .iter()
             .all(|correction| correction.address.strong_count() > 0)

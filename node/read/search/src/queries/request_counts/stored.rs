@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
 use catalog::BlockRecord;
-use counts::{Breakdown, Counts, Plan, RulesId, Scanning, Table};
+use counts::{Breakdown, Counts, Plan, RulesId, ScanPolicy, Table};
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use query::counting::window;
@@ -37,7 +37,7 @@ const SCANNED_SPANS_MAX: u64 = 10_000_000;
 /// Up to these spans in its range, any query counts the blocks of other rules again. A screen asks for several detailed tables, so
 /// this is also their allowance.
 const RECOUNTED_SPANS_MAX: u64 = 2_000_000;
-/// Replaces both for [`Scanning::Least`].
+/// Replaces both for [`ScanPolicy::Least`].
 const LEAST_SPANS_MAX: u64 = 200_000;
 const CONCURRENT_BLOCKS: usize = 128;
 const CONCURRENT_ROLLUPS: usize = 48;
@@ -118,7 +118,7 @@ pub(super) async fn read(snapshot: &Snapshot, plan: &Plan, context: &QueryContex
     records.sort_by_key(|record| Reverse(record.max_unix_nanos));
     let can_judge = can_judge_tables(plan, snapshot, context);
     let mut allowance = match plan.scanning {
-        Scanning::Least => LEAST_SPANS_MAX,
+        ScanPolicy::Least => LEAST_SPANS_MAX,
         _ if !can_judge => 5 * SCANNED_SPANS_MAX,
         _ if plan.needs_details() => RECOUNTED_SPANS_MAX,
         _ => SCANNED_SPANS_MAX,
@@ -146,8 +146,8 @@ pub(super) async fn read(snapshot: &Snapshot, plan: &Plan, context: &QueryContex
     for UnfitBlock { record, reason } in unfit {
         // The last block may exceed an allowance that is meant to cover several.
         let fits = match plan.scanning {
-            Scanning::Least => record.spans <= allowance,
-            Scanning::Usual | Scanning::Sparing => allowance > 0,
+            ScanPolicy::Least => record.spans <= allowance,
+            ScanPolicy::Usual | ScanPolicy::Sparing => allowance > 0,
         };
         if fits && !record.extent.is_thinned {
             allowance = allowance.saturating_sub(record.spans);

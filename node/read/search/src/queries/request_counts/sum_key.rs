@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use counts::{Plan, RulesId};
 use model::{BlockId, TenantId};
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use super::stored::StoredSum;
 use crate::context::QueryContext;
@@ -42,7 +42,7 @@ impl Key for SumKey {
         sum.heap_bytes() + size_of_val(self.blocks.as_slice()) + texts + EMPTY_SUM_BYTES
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         self.blocks.iter().all(|id| stored.has_block(*id))
     }
 }

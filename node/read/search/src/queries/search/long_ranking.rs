@@ -19,7 +19,7 @@ use query::rowset::RowSet;
 use query::source::Chunk as _;
 use shard::indexes::long_traces::LongTraces;
 use shard::read::blocks::{OpenBlock, Probes};
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, read_together};
 use crate::context::QueryContext;
@@ -68,7 +68,7 @@ impl Key for RankingKey {
         size_of_val(&*ranking.traces) + ranking.trace_count / 8 + size_of_val(&*ranking.witnesses)
     }
 
-    fn is_current(&self, ranking: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, ranking: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.id) && ranking.witnesses.iter().all(|block| stored.has_block(*block))
     }
 }

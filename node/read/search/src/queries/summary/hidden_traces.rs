@@ -6,7 +6,7 @@ use block::TraceHash;
 use catalog::BlockRecord;
 use futures::StreamExt as _;
 use model::BlockId;
-use shard::read::cache::{Key, Kind, Stored};
+use shard::read::cache::{CatalogContents, Key, Kind};
 
 use crate::context::QueryContext;
 use crate::snapshot::Snapshot;
@@ -29,7 +29,7 @@ impl Key for HoldsHiddenKey {
         0
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.block)
     }
 }

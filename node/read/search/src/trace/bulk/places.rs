@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use catalog::{BlockRecord, TraceIndexRecord};
+use catalog::{BlockRecord, IndexRecord};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::{BlockId, TraceId};
 use shard::read::blocks::{Blocks, OpenBlock};
@@ -43,7 +43,7 @@ impl Place {
 #[derive(Default)]
 struct Indexed {
     /// The indexes that cover the block, each for its range of placement hashes.
-    indexes: Vec<Arc<TraceIndexRecord>>,
+    indexes: Vec<Arc<IndexRecord>>,
     groups: BTreeSet<usize>,
 }
 

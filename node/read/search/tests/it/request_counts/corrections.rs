@@ -216,8 +216,8 @@ async fn add_to_seam(fixture: &mut Fixture, spans: &[Sent]) {
     };
     if let Ok(both) = small_blocks().await.try_into() {
         let compactor = fixture.compactor();
-        let claim = compactor.claim_merge(both).unwrap();
-        compactor.merge(claim, compactor.merger()).await.unwrap();
+        let reservation = compactor.reserve_merge(both).unwrap();
+        compactor.merge(reservation, compactor.merger()).await.unwrap();
     }
     let [seam] = small_blocks().await.try_into().unwrap();
     fixture.change_record(seam.id, |record| {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use classifier::origins::{Outcome, Reason, attribute_errors};
-use classifier::{Classifier, Entry, Role, Verdict};
-use counts::{Breakdown, Counts, Details, Example, Key, Peer, Plan, Subject, Table, Tally, Text};
+use classifier::{Classifier, Entry, Role, SpanClassification};
+use counts::{Breakdown, Counts, Details, Example, Key, Peer, Plan, SpanTally, Subject, Table, Text};
 use fingerprint::{ErrorTexts, StatementTexts};
 use model::SpanId;
 use model::weight::ONE;
@@ -61,7 +61,7 @@ impl Sent {
 /// Classified spans in which parents precede their children.
 struct Traces<'a> {
     classifier: Classifier,
-    spans: Vec<(&'a Sent, Verdict)>,
+    spans: Vec<(&'a Sent, SpanClassification)>,
 }
 
 impl<'a> Traces<'a> {
@@ -77,7 +77,7 @@ impl<'a> Traces<'a> {
 
     fn parent(&self, at: usize) -> Option<usize> {
         let own = self.spans[at].0;
-        let is_parent = |(span, _): &(&Sent, Verdict)| span.trace == own.trace && span.id == own.parent;
+        let is_parent = |(span, _): &(&Sent, SpanClassification)| span.trace == own.trace && span.id == own.parent;
         self.spans.iter().position(is_parent)
     }
 
@@ -187,9 +187,9 @@ impl<'a> Traces<'a> {
         for (at, error) in self.errors().into_iter().enumerate() {
             let (span, verdict) = self.spans[at];
             let mut add = |breakdown: Breakdown, key: Option<Key>, nanos, has_failed, details| {
-                let tally = Tally {
+                let tally = SpanTally {
                     details: Some(Box::new(details)),
-                    ..Tally::of(nanos, has_failed, span.weight())
+                    ..SpanTally::of(nanos, has_failed, span.weight())
                 };
                 let key = key.filter(|_| !span.is_running);
                 cells[breakdown as usize].extend(key.map(|key| (key, span.minute / step_minutes, tally)));

@@ -137,7 +137,7 @@ async fn a_block_without_readable_counts_stays_outside() {
             .rollups_of(&fixture.tenant)
             .next()
             .unwrap()
-            .blocks,
+            .blocks(),
         3
     );
     check(&mut fixture, &spans, &plan(60)).await;

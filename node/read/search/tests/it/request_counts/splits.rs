@@ -215,12 +215,12 @@ fn any_case() -> impl Strategy<Value = Case> {
 
 /// The answers so far.
 #[derive(Debug, Default)]
-struct Tally {
+struct AnswerCounts {
     exact: Cell<u32>,
     provisional: Cell<u32>,
 }
 
-impl Tally {
+impl AnswerCounts {
     /// Whether the answer has to be exact. No other mark is allowed.
     fn is_unmarked(&self, missing: &[Reason]) -> bool {
         assert!(
@@ -240,7 +240,7 @@ impl Tally {
 struct Run<'a> {
     case: &'a Case,
     limits: Limits,
-    tally: &'a Tally,
+    tally: &'a AnswerCounts,
     split: Fixture,
     /// Has all spans in one live table, and is scanned. Other tests compare such scans with the naive evaluator of TraceQL.
     whole: Fixture,
@@ -441,7 +441,7 @@ fn forgive_bucket_error(found: &mut SeriesSet, expected: &SeriesSet) {
 /// The share of the answers that are provisional.
 fn provisional_share(limits: Limits) -> f64 {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let tally = Tally::default();
+    let tally = AnswerCounts::default();
     let outcome = TestRunner::new(ProptestConfig::with_cases(CASES)).run(&any_case(), |case| {
         runtime.block_on(Box::pin(async {
             let mut run = Run {

@@ -5,10 +5,10 @@ use model::BlockId;
 use model::LogIndex;
 use model::TenantId;
 use shard::read::cache::Caches;
+use shard::read::cache::CatalogContents;
 use shard::read::cache::Kind;
-use shard::read::cache::Stored;
 use std::sync::Arc;
-use vivace_search::caches::shared_traces::{CopiesKey, PartKey, Probed, ProbedKey, SharedKey, UnionKey};
+use vivace_search::caches::shared_traces::{CopiesKey, FilterProbe, PartKey, ProbedKey, SharedKey, UnionKey};
 
 #[test]
 fn entries_of_merged_blocks_are_evicted() {
@@ -28,8 +28,8 @@ fn entries_of_merged_blocks_are_evicted() {
     caches.insert(SharedKey(merged), Arc::default());
     caches.insert(CopiesKey(merged), Arc::default());
     caches.insert(UnionKey(1), Arc::default());
-    caches.insert(ProbedKey { part, block: merged.0 }, Probed::default());
-    caches.keep_only(&Stored {
+    caches.insert(ProbedKey { part, block: merged.0 }, FilterProbe::default());
+    caches.keep_only(&CatalogContents {
         view: catalog.view(),
         objects: &Default::default(),
     });

@@ -140,7 +140,7 @@ fn a_live_table_provides_every_query_column() {
         [one(1, "IO"), one(1, "IO")]
     );
     assert_eq!(check(&table, attribute(Scope::Link, "why")), [one(1, "3")]);
-    // Two types under one key are two columns. A second value of the same type is stored in the tail and read from
+    // Two types under one key are two columns. A second value of the same type is stored in the overflow and read from
     // there.
     assert_eq!(
         check(&table, attribute(Scope::Span, "http.status")),
@@ -257,7 +257,7 @@ fn a_view_hides_the_content_of_llm_events_only() {
                     .is_empty()
             );
             let content = chunk.read_column(ColumnRead::all(&attribute(Scope::Event, "content")))?;
-            Ok([0, 1].map(|row| model::column::Cell::at(&content, row).bytes().to_vec()))
+            Ok([0, 1].map(|row| model::column::RowValue::at(&content, row).bytes().to_vec()))
         },
     );
     assert_eq!(shown.unwrap(), Some([Vec::new(), b"open".to_vec()]));

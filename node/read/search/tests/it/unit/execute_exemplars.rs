@@ -18,8 +18,8 @@ fn hashes(of: impl Fn(u128) -> (u128, u64)) -> Vec<[u64; 2]> {
         min_start,
         max_start: min_start + 100,
         max_end: min_start + 100,
-        tail_keys: Vec::new(),
-        tail_is_open: false,
+        overflow_keys: Vec::new(),
+        overflow_is_open: false,
     };
     let fences: Vec<_> = (1..=4).map(of).map(fence).collect();
     let ranges = (0..4).map(|group| origin_among(BlockId(1), &fences, false, group).unwrap().hashes);

@@ -31,5 +31,5 @@ fn spans_that_alternate_between_resources_are_sent_with_each_resource_once() {
     };
     received.add_encoded(&encoded).unwrap();
     assert_eq!(received.spans.len(), 100);
-    assert!(!received.is_cut);
+    assert!(!received.is_truncated);
 }

@@ -105,7 +105,7 @@ impl Rows {
             },
             links: empty,
             extra: empty,
-            tail: empty,
+            overflow: empty,
             llm_messages: None,
             dropped: [counts; 3],
             attributes: Vec::new(),

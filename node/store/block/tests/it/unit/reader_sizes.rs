@@ -5,7 +5,7 @@ use block::schema::Field;
 
 #[test]
 fn a_large_key_is_named_behind_ten_thousand_small_ones() {
-    let mut probes = Probes::new(SpanPart::Field(Field::Tail));
+    let mut probes = Probes::new(SpanPart::Field(Field::Overflow));
     for n in 0..=10_000 {
         let (mut pair, mut field) = (Vec::new(), Vec::new());
         model::proto::write_bytes(&mut pair, 1, format!("key.{n:05}").as_bytes());

@@ -11,7 +11,7 @@ use crate::fixture::faults::{Lose, Refuse};
 use crate::fixture::{DAY, Fixture, HOUR, START, tenant};
 
 /// The checkpoint that a rebuild would start from.
-async fn newest(fixture: &Fixture) -> Newest {
+async fn newest(fixture: &Fixture) -> NewestCheckpoint {
     read_newest(&fixture.store, 7).await.unwrap().unwrap()
 }
 

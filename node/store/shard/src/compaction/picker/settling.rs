@@ -19,8 +19,8 @@ use catalog::{BlockRecord, Settlement};
 use model::BlockId;
 use model::times::JOINED_WITHIN_NANOS;
 
-use super::{BLOCK_SPANS_MAX, CLOSING_NANOS, FAN_IN, Inputs, Rules, SMALL_SPANS, Sized};
-use crate::compaction::hash_cell::HashCell;
+use super::{BLOCK_SPANS_MAX, BlockWithSize, CLOSING_NANOS, FAN_IN, Inputs, Rules, SMALL_SPANS};
+use crate::compaction::hash_partition::HashPartition;
 
 /// The most by which seams of one merge differ in age, and by which a trace may be older than the seam that takes it. A span
 /// ages with its block, so this bounds how much later it expires.
@@ -29,14 +29,14 @@ pub(crate) const SEAM_REACH_NANOS: u64 = 2 * JOINED_WITHIN_NANOS;
 const WAIT_NANOS: u64 = CLOSING_NANOS;
 /// SDKs export every five seconds, so a block that ends this much later than a flush has the rest of the requests that it cut.
 const EXPORT_NANOS: u64 = 10 * 1_000_000_000;
-/// A cell that receives this many spans during [`WAIT_NANOS`] has a full block to merge in half an hour.
+/// A partition that receives this many spans during [`WAIT_NANOS`] has a full block to merge in half an hour.
 const BUSY_SPANS: u64 = BLOCK_SPANS_MAX / 6;
-/// The most blocks of a cell that wait, because flushes and queries compare each with the others.
+/// The most blocks of a partition that wait, because flushes and queries compare each with the others.
 const WAITING_MAX: usize = 3 * FAN_IN;
 /// The most rewrites of one plan, so that a backlog of old blocks is settled piece by piece and looks like no overload.
 const REWRITES_MAX: usize = 8;
 
-pub(super) struct Settling<'r> {
+pub(super) struct SettlementPlanner<'r> {
     rules: &'r Rules,
     now: u64,
     /// The time up to which spans have arrived. It lags while a backlog or history is being sent.
@@ -61,9 +61,9 @@ fn holders(record: &BlockRecord) -> &[BlockId] {
     }
 }
 
-/// The recent blocks of a cell that wait. Flushes cost queries far more than merged blocks do. So flushes of busy, live traffic
+/// The recent blocks of a partition that wait. Flushes cost queries far more than merged blocks do. So flushes of busy, live traffic
 /// wait only for their successors, and the second merge takes in their late spans.
-fn waiting_in_cell<'a>(mut recent: Vec<&'a BlockRecord>, rules: &Rules, now: u64) -> Vec<&'a BlockRecord> {
+fn waiting_in_partition<'a>(mut recent: Vec<&'a BlockRecord>, rules: &Rules, now: u64) -> Vec<&'a BlockRecord> {
     let is_busy = recent.iter().map(|record| rules.size(record)).sum::<u64>() >= BUSY_SPANS;
     recent.sort_unstable_by_key(|record| Reverse((end(record), record.id)));
     recent.truncate(WAITING_MAX);
@@ -78,7 +78,7 @@ fn waiting_in_cell<'a>(mut recent: Vec<&'a BlockRecord>, rules: &Rules, now: u64
     recent.iter().copied().filter(|record| !is_ready(record)).collect()
 }
 
-impl<'r> Settling<'r> {
+impl<'r> SettlementPlanner<'r> {
     pub(super) fn new(blocks: &[&Arc<BlockRecord>], rules: &'r Rules, now: u64) -> Self {
         let latest = |time: fn(&BlockRecord) -> u64| blocks.iter().map(|record| time(record)).fold(0, u64::max);
         let is_sending = now.saturating_sub(latest(BlockRecord::arrived_unix_nanos)) < rules.sending_nanos;
@@ -90,18 +90,18 @@ impl<'r> Settling<'r> {
             .collect();
         // A small block is cheap to write again, and senders of whole traces have no late spans.
         let has_late_spans = recent.iter().any(|record| record.lists_traces());
-        let mut by_cell = BTreeMap::<HashCell, Vec<_>>::new();
+        let mut by_partition = BTreeMap::<HashPartition, Vec<_>>::new();
         for record in recent
             .into_iter()
             .filter(|record| has_late_spans && rules.size(record) >= SMALL_SPANS)
         {
-            let cell = rules.cell_of(record, rules.window_of(record), now);
-            by_cell.entry(cell).or_default().push(record.as_ref());
+            let partition = rules.partition_of(record, rules.window_of(record), now);
+            by_partition.entry(partition).or_default().push(record.as_ref());
         }
         let waiting = Vec::from_iter(
-            by_cell
+            by_partition
                 .into_values()
-                .flat_map(|recent| waiting_in_cell(recent, rules, now)),
+                .flat_map(|recent| waiting_in_partition(recent, rules, now)),
         );
         let named: HashSet<_> = blocks.iter().flat_map(|record| holders(record)).collect();
         Self {
@@ -134,17 +134,18 @@ impl<'r> Settling<'r> {
             || self.now.saturating_sub(end(record)) >= JOINED_WITHIN_NANOS
     }
 
-    fn sized<'a>(&self, record: &'a Arc<BlockRecord>) -> Sized<'a> {
-        Sized {
+    fn sized<'a>(&self, record: &'a Arc<BlockRecord>) -> BlockWithSize<'a> {
+        BlockWithSize {
             size: self.rules.size(record),
             record,
         }
     }
 
     /// Whether a merge of these blocks settles them. Small, recent blocks are merged again soon.
-    pub(super) fn applies_to(&self, inputs: &[Sized<'_>]) -> bool {
-        let is_worth_a_seam =
-            |input: &Sized<'_>| input.size >= SMALL_SPANS || input.record.is_seam() || self.is_closed(input.record);
+    pub(super) fn applies_to(&self, inputs: &[BlockWithSize<'_>]) -> bool {
+        let is_worth_a_seam = |input: &BlockWithSize<'_>| {
+            input.size >= SMALL_SPANS || input.record.is_seam() || self.is_closed(input.record)
+        };
         self.has_split_traces
             && inputs
                 .iter()
@@ -153,7 +154,7 @@ impl<'r> Settling<'r> {
 
     /// Takes the seams out of `blocks`, and groups those that may share traces. One whose holder has gone without leaving a seam
     /// is written again, which finds the block that has its traces now.
-    pub(super) fn jobs_of_seams<'a>(&self, blocks: &mut Vec<&'a Arc<BlockRecord>>) -> Vec<Vec<Sized<'a>>> {
+    pub(super) fn jobs_of_seams<'a>(&self, blocks: &mut Vec<&'a Arc<BlockRecord>>) -> Vec<Vec<BlockWithSize<'a>>> {
         let mut seams: Vec<_> = blocks
             .extract_if(.., |record| record.is_seam() && !record.extent.is_thinned)
             .collect();
@@ -189,10 +190,10 @@ impl<'r> Settling<'r> {
     }
 
     /// The jobs for unsettled blocks that no other merge will take soon, newest first.
-    pub(super) fn jobs_of_unsettled<'a>(&self, blocks: &[&'a Arc<BlockRecord>]) -> Vec<Vec<Sized<'a>>> {
+    pub(super) fn jobs_of_unsettled<'a>(&self, blocks: &[&'a Arc<BlockRecord>]) -> Vec<Vec<BlockWithSize<'a>>> {
         let place = |record: &BlockRecord| {
             let window = self.rules.window_of(record);
-            (window, self.rules.cell_of(record, window, self.now))
+            (window, self.rules.partition_of(record, window, self.now))
         };
         let mut unsettled: Vec<_> = blocks
             .iter()

@@ -438,7 +438,7 @@ fn recent_blocks_of_a_busy_cluster_are_merged_within_their_hash_range() {
     assert_eq!(jobs(0, 1, CLOSED + HOUR - 1), apart);
     assert_eq!(jobs(0, 1, CLOSED + HOUR), together, "no flush is compared with them");
     assert_eq!(jobs(1, 0, CLOSED + DAY), apart, "the tenant sends much");
-    assert_eq!(jobs(5, 0, CLOSED), apart, "no cell is narrower than its blocks");
+    assert_eq!(jobs(5, 0, CLOSED), apart, "no partition is narrower than its blocks");
 }
 
 /// A flush every 20 seconds, each with split traces.

@@ -55,14 +55,14 @@ async fn each_block_of_a_backlog_gives_up_its_split_traces() {
     let fixture = hours(20, |hour| vec![hour, hour + 1]).await;
     let compactor = fixture.compactor(CompactionSettings::default(), "first");
     let mut withheld = Vec::new();
-    for claim in std::iter::from_fn(|| compactor.next()).take(200) {
+    for reservation in std::iter::from_fn(|| compactor.next()).take(200) {
         // A block that is really large would not be merged with a small one.
-        let inputs = &claim.job().inputs;
+        let inputs = &reservation.job().inputs;
         if inputs.len() > 1 && inputs.iter().any(|input| input.spans >= 250) {
-            withheld.push(claim);
+            withheld.push(reservation);
             continue;
         }
-        compactor.merge(claim, compactor.merger()).await.unwrap();
+        compactor.merge(reservation, compactor.merger()).await.unwrap();
         for record in fixture.view().blocks().filter(|record| record.level == 1) {
             assert!(record.is_seam() || !record.lists_traces(), "{record:?}");
         }
@@ -131,7 +131,7 @@ enum Event {
         is_large: bool,
         shared: Vec<u8>,
     },
-    /// Claims the next job and writes its result.
+    /// Reserves the next job and writes its result.
     Write,
     /// Commits one of the written results.
     Commit(usize),
@@ -196,21 +196,21 @@ async fn settle_beside(events: Vec<Event>) {
                 fixture.flush(&[(&tenant("a"), &spans)]).await;
             }
             Event::Write => {
-                if let Some(claim) = compactor.next() {
-                    let output = compactor.merger().run(claim.job().spec()).await.unwrap();
-                    written.push((claim, Written(output)));
+                if let Some(reservation) = compactor.next() {
+                    let output = compactor.merger().run(reservation.job().spec()).await.unwrap();
+                    written.push((reservation, Written(output)));
                 }
             }
             Event::Commit(index) if !written.is_empty() => {
-                let (claim, output) = written.remove(index % written.len());
-                compactor.merge(claim, &output).await.unwrap();
+                let (reservation, output) = written.remove(index % written.len());
+                compactor.merge(reservation, &output).await.unwrap();
             }
             Event::Commit(_) => {}
             Event::Pause => fixture.advance(HOUR / 12),
         }
     }
-    for (claim, output) in written {
-        compactor.merge(claim, &output).await.unwrap();
+    for (reservation, output) in written {
+        compactor.merge(reservation, &output).await.unwrap();
     }
     fixture.advance(HOUR / 12);
     merge_all(&compactor).await;

@@ -32,7 +32,7 @@ use crate::housekeeping::count;
 
 /// The effect of one budget.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct BudgetEffect {
     pub max_bytes: u64,
     /// Bytes of the blocks with a span of the last hour.
     pub last_hour_bytes: u64,
@@ -44,8 +44,8 @@ pub struct Verdict {
 /// The verdicts of all budgets that are set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
-    pub tenants: BTreeMap<TenantId, Verdict>,
-    pub cluster: Option<Verdict>,
+    pub tenants: BTreeMap<TenantId, BudgetEffect>,
+    pub cluster: Option<BudgetEffect>,
 }
 
 fn nanos(time: Duration) -> u64 {
@@ -56,7 +56,7 @@ fn age_key(block: &SizedBlock) -> (u64, BlockId) {
     (block.record.ages_from_unix_nanos(), block.record.id)
 }
 
-impl Verdict {
+impl BudgetEffect {
     /// Judges `blocks`, which are sorted by age, beside `fixed_bytes` that dropping them does not free.
     fn new(blocks: &[&SizedBlock], fixed_bytes: u64, max_bytes: u64, interval: Duration, now: u64) -> Self {
         let bytes_of_last = |time: Duration| -> u64 {
@@ -129,7 +129,7 @@ impl Plan {
                 .filter(|block| age_key(block).0 >= cutoff)
                 .collect();
             if let Some(max) = own.retention_bytes_max {
-                let verdict = Verdict::new(&blocks, stored.index_bytes, max.bytes(), interval, now);
+                let verdict = BudgetEffect::new(&blocks, stored.index_bytes, max.bytes(), interval, now);
                 blocks.drain(..verdict.excess.len());
                 plan.tenants.insert(tenant.clone(), verdict);
             }
@@ -139,7 +139,7 @@ impl Plan {
         }
         plan.cluster = limits.retention_bytes_max.map(|max| {
             remaining.sort_by_cached_key(|block| age_key(block));
-            Verdict::new(&remaining, index_bytes, max.bytes(), interval, now)
+            BudgetEffect::new(&remaining, index_bytes, max.bytes(), interval, now)
         });
         plan
     }

@@ -11,7 +11,7 @@ use catalog::{CatalogView, RingTime};
 
 /// The expired blocks of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Expired {
+pub struct ExpiredBlocks {
     /// The oldest expired blocks of all tenants, by their latest span.
     pub ids: Vec<BlockId>,
     /// The number of expired blocks beyond the limit.
@@ -26,7 +26,7 @@ pub fn expired(
     now: RingTime,
     safeguards: &Safeguards,
     drops_max: usize,
-) -> Result<Expired, Safeguard> {
+) -> Result<ExpiredBlocks, Safeguard> {
     safeguards.check(now)?;
     let mut ends: Vec<(u64, BlockId)> = Vec::new();
     for (tenant, blocks) in view.tenants() {
@@ -41,7 +41,7 @@ pub fn expired(
     ends.sort_unstable();
     let left = ends.len().saturating_sub(drops_max);
     ends.truncate(drops_max);
-    Ok(Expired {
+    Ok(ExpiredBlocks {
         ids: ends.into_iter().map(|(_, id)| id).collect(),
         left,
     })

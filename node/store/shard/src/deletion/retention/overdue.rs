@@ -16,7 +16,7 @@ const MARGIN: Duration = Duration::from_secs(900);
 
 /// Times are in nanoseconds since the Unix epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Overdue {
+pub struct OverdueDeletions {
     /// For each tenant with an overdue block, the end of its oldest.
     pub blocks: BTreeMap<TenantId, u64>,
     /// Since when the oldest overdue object could be deleted; `None` if there is none.
@@ -25,7 +25,7 @@ pub struct Overdue {
     pub longest: Duration,
 }
 
-impl Overdue {
+impl OverdueDeletions {
     /// Visits one block of each tenant, and every object that awaits deletion.
     pub fn find(view: &CatalogView, limits: &LimitSettings, settings: &RetentionSettings, now_unix_nanos: u64) -> Self {
         let margin = MARGIN + 2 * settings.interval.duration();
@@ -63,7 +63,7 @@ mod tests {
         let retention = fixture.retention();
         let after = |nanos: u64| {
             fixture.advance(nanos);
-            let found = Overdue::find(
+            let found = OverdueDeletions::find(
                 &fixture.view(),
                 &LimitSettings::default(),
                 &retention.settings,

@@ -298,7 +298,7 @@ proptest! {
             let before = catalog.clone();
             match expired(before.view(), &retention_of, ring, &safeguards, drops_max) {
                 Err(_) => assert!(has_jumped || !is_trusted),
-                Ok(Expired { ids, left }) => {
+                Ok(ExpiredBlocks { ids, left }) => {
                     assert!(is_trusted && wall.abs_diff(now) <= 600 * SECOND && ids.len() <= drops_max);
                     let reason = DeleteReason::Retention;
                     catalog.apply(Command::Delete { ids: ids.clone(), reason }, ring).unwrap();

@@ -1,4 +1,4 @@
-//! A worker's part: searches a hash cell for long traces and uploads their list, and commits nothing.
+//! A worker's part: searches a hash partition for long traces and uploads their list, and commits nothing.
 //!
 //! Equal hashes are only candidates. The trace ids of their row groups confirm them, and the spans' times decide.
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use block::long_traces::{LongTrace, LongTraceList};
 use block::trace_index::{Place, Repeats, hash_of};
 use block::{Block, Columns, RowGroup};
-use catalog::{BlockRecord, CatalogView, Command, ObjectId, TraceIndexRecord};
+use catalog::{BlockRecord, CatalogView, Command, IndexKind, IndexRecord, ObjectId};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, SpanTimes, TenantId, TimeCoverage, TraceId};
@@ -36,7 +36,7 @@ const FORGOTTEN_NANOS: u64 = 10 * 24 * 3_600 * 1_000_000_000;
 /// By block and row group, the hashes that other blocks have too.
 type Candidates = BTreeMap<u32, BTreeMap<u32, Vec<u64>>>;
 
-/// The search of one cell. A block's number is its position in `records`.
+/// The search of one partition. A block's number is its position in `records`.
 struct Search<'a> {
     indexer: &'a Indexer,
     view: &'a CatalogView,
@@ -55,14 +55,14 @@ impl Indexer {
         // The time is read first, so that every block that the view lacks arrives at that time or later.
         let now = self.catalog.now().unix_nanos;
         let view = self.catalog.view();
-        let in_cell = view
+        let in_partition = view
             .blocks_of(&tenant)
             .filter(|record| record.may_hold_hashes(Some(hashes)));
         let mut search = Search {
             indexer: self,
             view: &view,
             tenant: &tenant,
-            records: in_cell.filter(|record| record.spans > 0).cloned().collect(),
+            records: in_partition.filter(|record| record.spans > 0).cloned().collect(),
             damaged: BTreeSet::new(),
         };
         let (old, mut list) = Box::pin(search.absorbed(hashes, now)).await?;
@@ -82,11 +82,13 @@ impl Indexer {
         let (bytes, length) = list.encode(&tenant)?;
         sink.write_all(&bytes).map_err(block::Error::from)?;
         let (key, footer) = (Store::long_traces_key(&tenant, id.0), length..bytes.len() as u64);
-        let new = Some(TraceIndexRecord {
+        let new = Some(IndexRecord {
             object: self.upload(id, key, (&file, sink), footer).await?,
             tenant: tenant.clone(),
-            blocks: u32::try_from(1 + list.unread.len() + list.traces.len()).unwrap_or(u32::MAX),
-            entries: watermark,
+            kind: IndexKind::LongTraces {
+                length: u32::try_from(list.unread.len() + list.traces.len()).unwrap_or(u32::MAX - 1),
+                watermark_unix_nanos: watermark,
+            },
             hashes: Some(hashes),
         });
         Ok(JobOutput::change(Command::PutTraceIndex { tenant, old, new }))
@@ -151,8 +153,8 @@ impl Search<'_> {
         let mut unindexed = Vec::from_iter(0..self.records.len() as u32);
         let mut indexes = Vec::new();
         for record in Vec::from_iter(self.view.trace_indexes_of(self.tenant)) {
-            let is_in_cell = |block: &Arc<BlockRecord>| block.may_hold_hashes(record.hashes);
-            let index = match self.records.iter().any(is_in_cell) {
+            let is_in_partition = |block: &Arc<BlockRecord>| block.may_hold_hashes(record.hashes);
+            let index = match self.records.iter().any(is_in_partition) {
                 true => blocks.open_index(record).await,
                 false => continue,
             };

@@ -1,4 +1,4 @@
-//! The leader's part: decides when a hash cell is searched for long traces, and commits the list.
+//! The leader's part: decides when a hash partition is searched for long traces, and commits the list.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use model::TenantId;
 use parking_lot::Mutex;
 
 use super::progress::{Watermarks, is_unjoined, may_have_long_traces};
-use crate::compaction::hash_cell::HashCell;
+use crate::compaction::hash_partition::HashPartition;
 use crate::error::Result;
 use crate::indexes::rollups::{commit, discard};
 use crate::indexes::trace_index::{Indexer, depth_of};
 use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec};
 
-/// A search reads the index entries of all traces of its cell, so the next one waits this long for each: a minute for a million.
+/// A search reads the index entries of all traces of its partition, so the next one waits this long for each: a minute for a million.
 const WAIT_NANOS_PER_TRACE: u64 = 60_000;
 const WAIT_NANOS_MAX: u64 = 4 * 3_600 * 1_000_000_000;
 /// Searches of one plan that have waited less than [`WAIT_NANOS_MAX`], so that many small tenants cost few requests.
@@ -35,26 +35,26 @@ struct State {
     busy: HashSet<Target>,
 }
 
-/// An exclusive claim on a cell of a tenant within this node. Released on drop.
+/// An exclusive reservation of a partition of a tenant within this node. Released on drop.
 #[derive(Debug)]
-pub struct LongTraceClaim {
+pub struct LongTraceReservation {
     target: Target,
     job: JobSpec,
     planner: LongTracePlanner,
 }
 
-impl Drop for LongTraceClaim {
+impl Drop for LongTraceReservation {
     fn drop(&mut self) {
         self.planner.state.lock().busy.remove(&self.target);
     }
 }
 
-impl LongTraceClaim {
+impl LongTraceReservation {
     pub fn tenant(&self) -> &TenantId {
         &self.target.0
     }
 
-    /// Has `runner` search the cell, and commits its list.
+    /// Has `runner` search the partition, and commits its list.
     ///
     /// Errors, cancel: nothing has changed; an orphan object may be left.
     pub async fn run(&self, runner: &dyn JobRunner) -> Result<()> {
@@ -86,12 +86,15 @@ impl LongTracePlanner {
         Ok(())
     }
 
-    /// Lists the jobs that are due, the longest waiting first, in place of the last plan. Visits every block for each cell.
+    /// Lists the jobs that are due, the longest waiting first, in place of the last plan. Visits every block for each partition.
     pub fn plan(&self) {
-        // The claims are read before the view, so that a list that is committed in between is not planned again.
+        // The reservations are read before the view, so that a list that is committed in between is not planned again.
         let busy = self.state.lock().busy.clone();
         let (view, now) = (self.indexer.catalog.view(), self.indexer.catalog.now().unix_nanos);
-        let mut due = Vec::from_iter(view.tenants().flat_map(|(tenant, _)| due_cells(&view, tenant, now)));
+        let mut due = Vec::from_iter(
+            view.tenants()
+                .flat_map(|(tenant, _)| due_partitions(&view, tenant, now)),
+        );
         due.retain(|(_, target, _)| !busy.contains(target));
         due.sort_by_key(|(waited, ..)| std::cmp::Reverse(*waited));
         due.truncate(due.partition_point(|(waited, ..)| *waited >= WAIT_NANOS_MAX) + EARLY_JOBS_MAX);
@@ -108,18 +111,18 @@ impl LongTracePlanner {
         !self.state.lock().planned.is_empty()
     }
 
-    /// Claims the next job of the last plan.
-    pub fn next_planned(&self) -> Option<LongTraceClaim> {
+    /// Reserves the next job of the last plan.
+    pub fn next_planned(&self) -> Option<LongTraceReservation> {
         let mut state = self.state.lock();
         let (target, job) = state.planned.pop_front()?;
         state.busy.insert(target.clone());
         let planner = self.clone();
-        Some(LongTraceClaim { target, job, planner })
+        Some(LongTraceReservation { target, job, planner })
     }
 }
 
-/// The cells of a tenant that are due, each with the nanoseconds that it has waited.
-fn due_cells(view: &CatalogView, tenant: &TenantId, now: u64) -> Vec<(u64, Target, JobSpec)> {
+/// The partitions of a tenant that are due, each with the nanoseconds that it has waited.
+fn due_partitions(view: &CatalogView, tenant: &TenantId, now: u64) -> Vec<(u64, Target, JobSpec)> {
     if !may_have_long_traces(view, tenant) {
         return Vec::new();
     }
@@ -142,5 +145,7 @@ fn due_cells(view: &CatalogView, tenant: &TenantId, now: u64) -> Vec<(u64, Targe
         };
         is_due.then(|| (now - oldest.arrived_unix_nanos(), (tenant.clone(), hashes), job))
     };
-    HashCell::ranges(depth_of(view, tenant)).filter_map(if_due).collect()
+    HashPartition::ranges(depth_of(view, tenant))
+        .filter_map(if_due)
+        .collect()
 }

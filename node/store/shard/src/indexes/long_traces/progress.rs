@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use catalog::{BlockRecord, CatalogView, TraceIndexRecord};
+use catalog::{BlockRecord, CatalogView, IndexRecord};
 use model::TenantId;
 use model::times::JOINED_WITHIN_NANOS;
 
@@ -26,7 +26,7 @@ impl Watermarks {
         ))
     }
 
-    fn of_lists(lists: &[&TraceIndexRecord]) -> Self {
+    fn of_lists(lists: &[&IndexRecord]) -> Self {
         let ranges = lists.iter().filter_map(|list| list.hashes);
         let firsts = ranges
             .flat_map(|(first, last)| [first, last.wrapping_add(1)])
@@ -80,8 +80,8 @@ mod tests {
 
     use super::*;
 
-    fn list(first: u64, last: u64, watermark: u64) -> TraceIndexRecord {
-        TraceIndexRecord {
+    fn list(first: u64, last: u64, watermark: u64) -> IndexRecord {
+        IndexRecord {
             tenant: TenantId::single(),
             object: ObjectRecord {
                 id: ObjectId::default(),
@@ -91,16 +91,18 @@ mod tests {
                 checksum: 0,
                 etag: None,
             },
-            blocks: 1,
-            entries: watermark,
+            kind: catalog::IndexKind::LongTraces {
+                length: 0,
+                watermark_unix_nanos: watermark,
+            },
             hashes: Some((first, last)),
         }
     }
 
     #[test]
-    fn a_range_has_the_earliest_watermark_of_its_cells_whatever_their_widths() {
+    fn a_range_has_the_earliest_watermark_of_its_partitions_whatever_their_widths() {
         let (whole, low, high) = (list(0, u64::MAX, 5), list(0, 99, 9), list(100, u64::MAX, 7));
-        let at = |lists: &[&TraceIndexRecord]| {
+        let at = |lists: &[&IndexRecord]| {
             [(0, 99), (50, 100), (200, 300)].map(|range| Watermarks::of_lists(lists).at(range))
         };
         assert_eq!(at(&[]), [0, 0, 0]);

@@ -3,9 +3,9 @@
 use std::io::Write as _;
 
 use block::Block;
-use block::summary::rollup::{Input, Listed, RollupWriter};
-use catalog::{CatalogView, Command, ObjectId, TraceIndexRecord};
-use counts::Rolled;
+use block::summary::rollup::{Input, RollupBlock, RollupWriter};
+use catalog::{CatalogView, Command, IndexRecord, ObjectId};
+use counts::RollupLength;
 use futures::stream::{self, StreamExt as _};
 use model::{BlockId, TenantId};
 
@@ -33,7 +33,7 @@ impl Indexer {
         blocks: &[BlockId],
         hours: u32,
     ) -> Result<JobOutput> {
-        let rolled = [Rolled::Hour, Rolled::Day]
+        let rolled = [RollupLength::Hour, RollupLength::Day]
             .into_iter()
             .find(|rolled| rolled.hours() == hours);
         let rolled = rolled.ok_or_else(JobFailure::unexpected)?;
@@ -90,8 +90,8 @@ impl Indexer {
         &self,
         view: &CatalogView,
         source: &Source,
-        rolled: Rolled,
-    ) -> Result<Option<(Input, Vec<Listed>)>> {
+        rolled: RollupLength,
+    ) -> Result<Option<(Input, Vec<RollupBlock>)>> {
         let reader = self.store.reader();
         let ((path, end), record) = (self.blocks.place_of(view, source)?, &source.records[0]);
         let Some(input) = Input::read(&reader, &path, end, &record.tenant, rolled).await? else {
@@ -100,7 +100,7 @@ impl Indexer {
         let mut listed = source.listed().to_vec();
         if !source.is_rollup() {
             let block = Block::open(reader, &path, &location_of(record), &record.tenant).await?;
-            listed.push(Listed {
+            listed.push(RollupBlock {
                 id: record.id,
                 created_unix_nanos: record.created_unix_nanos,
                 has_parts: block.index().may_add_to_spans(),
@@ -113,9 +113,9 @@ impl Indexer {
         &self,
         id: ObjectId,
         writer: RollupWriter,
-        listed: Vec<Listed>,
+        listed: Vec<RollupBlock>,
         (tenant, period): (&TenantId, Period),
-    ) -> Result<TraceIndexRecord> {
+    ) -> Result<IndexRecord> {
         let blocks = listed.len() as u32;
         let (file, mut sink) = ScratchFile::create(self.scratch_dir.join(format!("{}.parquet", id.0)))?;
         let writing = self.threads.spawn(move || {
@@ -124,13 +124,12 @@ impl Indexer {
             Ok::<_, block::Error>((sink, directory..bytes.len() as u64))
         });
         let (sink, footer) = writing.await.expect("writing a rollup does not panic")?;
-        Ok(TraceIndexRecord {
+        Ok(IndexRecord {
             object: self
                 .upload(id, Store::rollup_key(tenant, id.0), (&file, sink), footer)
                 .await?,
             tenant: tenant.clone(),
-            blocks,
-            entries: period.packed(),
+            kind: period.rollup_of(blocks),
             // An empty range, so that no lookup of a trace id reads it.
             hashes: Some((0, 0)),
         })

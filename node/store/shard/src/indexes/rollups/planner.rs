@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use block::summary::rollup::Directory;
 use catalog::{CatalogError, CatalogView, Command, ObjectId};
-use counts::Rolled;
+use counts::RollupLength;
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId};
 use parking_lot::Mutex;
@@ -35,21 +35,21 @@ struct State {
     busy: HashSet<Target>,
 }
 
-/// An exclusive claim on a period of a tenant within this node. Released on drop.
+/// An exclusive reservation of a period of a tenant within this node. Released on drop.
 #[derive(Debug)]
-pub struct RollupClaim {
+pub struct RollupReservation {
     target: Target,
     job: JobSpec,
     planner: RollupPlanner,
 }
 
-impl Drop for RollupClaim {
+impl Drop for RollupReservation {
     fn drop(&mut self) {
         self.planner.state.lock().busy.remove(&self.target);
     }
 }
 
-impl RollupClaim {
+impl RollupReservation {
     pub fn tenant(&self) -> &TenantId {
         &self.target.0
     }
@@ -79,7 +79,7 @@ impl RollupPlanner {
     ///
     /// Errors: a directory cannot be read or a rollup not dropped; the other tenants are planned.
     pub async fn plan(&self, now_unix_nanos: u64) -> Result<()> {
-        // The claims are read before the view, so that a rollup that is committed in between is not planned again.
+        // The reservations are read before the view, so that a rollup that is committed in between is not planned again.
         let busy = self.state.lock().busy.clone();
         let view = self.indexer.catalog.view();
         let (mut planned, mut outcome) = (Vec::new(), Ok(()));
@@ -140,7 +140,7 @@ impl RollupPlanner {
         );
         drop(state);
         let candidates = Vec::from_iter(records.iter().map(|record| {
-            let [hour, day] = [Rolled::Hour, Rolled::Day].map(|rolled| Period::of_block(record, rolled));
+            let [hour, day] = [RollupLength::Hour, RollupLength::Day].map(|rolled| Period::of_block(record, rolled));
             let [is_in_hour, is_in_day] = [hour, day].map(|period| listed.contains(&(record.id, period)));
             Candidate {
                 hour,
@@ -175,13 +175,13 @@ impl RollupPlanner {
         !self.state.lock().planned.is_empty()
     }
 
-    /// Claims the next job of the last plan.
-    pub fn next_planned(&self) -> Option<RollupClaim> {
+    /// Reserves the next job of the last plan.
+    pub fn next_planned(&self) -> Option<RollupReservation> {
         let mut state = self.state.lock();
         let (target, job) = state.planned.pop_front()?;
         state.busy.insert(target.clone());
         let planner = self.clone();
-        Some(RollupClaim { target, job, planner })
+        Some(RollupReservation { target, job, planner })
     }
 }
 

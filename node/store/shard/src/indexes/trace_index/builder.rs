@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use block::trace_index::TraceIndexWriter;
-use catalog::{BlockRecord, CatalogView, Command, ObjectId, ObjectRecord, TraceIndexRecord};
+use catalog::{BlockRecord, CatalogView, Command, IndexKind, IndexRecord, ObjectId, ObjectRecord};
 use hashbrown::HashSet;
 use model::{BlockId, TenantId};
 
@@ -23,7 +23,7 @@ impl Indexer {
     #[boxed::future]
     pub async fn build(&self, tenant: &TenantId, old: Vec<ObjectId>, blocks: &[BlockId]) -> Result<JobOutput> {
         let view = self.catalog.view();
-        let is_old = |index: &&Arc<TraceIndexRecord>| old.contains(&index.object.id);
+        let is_old = |index: &&Arc<IndexRecord>| old.contains(&index.object.id);
         if view.trace_indexes_of(tenant).filter(is_old).count() < old.len() {
             return Ok(JobOutput::Obsolete);
         }
@@ -43,7 +43,7 @@ impl Indexer {
         tenant: &TenantId,
         plan: &PlannedIndex,
         damaged: &mut Vec<BlockId>,
-    ) -> Result<Option<TraceIndexRecord>> {
+    ) -> Result<Option<IndexRecord>> {
         let mut writer = TraceIndexWriter::new(tenant);
         let mut covered = Vec::new();
         let mut new: Vec<&Arc<BlockRecord>> = plan.blocks.iter().collect();
@@ -97,11 +97,13 @@ impl Indexer {
         let writing = self.threads.block_on(writer.write(sink));
         let (sink, directory, bytes) = writing.await.expect("writing an index does not panic")?;
         let key = Store::trace_index_key(tenant, id.0);
-        Ok(Some(TraceIndexRecord {
+        Ok(Some(IndexRecord {
             tenant: tenant.clone(),
             object: self.upload(id, key, (&file, sink), directory..bytes).await?,
-            blocks: u32::try_from(covered.len()).unwrap_or(u32::MAX),
-            entries: covered.iter().map(|record| entries(record)).sum(),
+            kind: IndexKind::TraceIds {
+                blocks: u32::try_from(covered.len()).unwrap_or(u32::MAX),
+                entries: covered.iter().map(|record| entries(record)).sum(),
+            },
             hashes: hashes_of(covered),
         }))
     }

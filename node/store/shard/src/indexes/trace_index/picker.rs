@@ -8,13 +8,13 @@ use catalog::{BlockRecord, CatalogView, ObjectId};
 use model::TenantId;
 
 use crate::compaction::BLOCK_SPANS_MAX;
-use crate::compaction::hash_cell::{HashCell, depth_for, depth_of_shards};
+use crate::compaction::hash_partition::{HashPartition, depth_for, depth_of_shards};
 
-/// The number of unindexed blocks of a cell that triggers an index. Fewer are read concurrently: two small reads each,
+/// The number of unindexed blocks of a partition that triggers an index. Fewer are read concurrently: two small reads each,
 /// or none if cached, as this node's own flushes are.
 pub const UNCOVERED_MAX: usize = 16;
-/// A tenant's indexes are divided into cells that each have at least this many traces.
-const CELL_TRACES: u64 = INDEX_ENTRIES_MAX / 8;
+/// A tenant's indexes are divided into partitions that each have at least this many traces.
+const PARTITION_TRACES: u64 = INDEX_ENTRIES_MAX / 8;
 
 /// An existing index and its live blocks.
 #[derive(Debug, Clone)]
@@ -33,31 +33,31 @@ pub struct PlannedIndex {
     pub blocks: Vec<Arc<BlockRecord>>,
 }
 
-/// The depth of the cells into which a tenant's indexes are divided.
+/// The depth of the partitions into which a tenant's indexes are divided.
 pub fn depth_of(view: &CatalogView, tenant: &TenantId) -> u32 {
     let traces = view.blocks_of(tenant).map(|record| record.traces).sum();
-    depth_for(traces, CELL_TRACES).min(depth_of_shards(view))
+    depth_for(traces, PARTITION_TRACES).min(depth_of_shards(view))
 }
 
-/// The indexes that a tenant needs, at most one for each cell. `uncovered` are its blocks that no index covers.
+/// The indexes that a tenant needs, at most one for each partition. `uncovered` are its blocks that no index covers.
 pub fn plan(
     uncovered: Vec<Arc<BlockRecord>>,
     indexes: Vec<ExistingIndex>,
     depth: u32,
     new_entries_max: u64,
-) -> Vec<(HashCell, PlannedIndex)> {
-    let mut cells = BTreeMap::<HashCell, (Vec<_>, Vec<_>)>::new();
+) -> Vec<(HashPartition, PlannedIndex)> {
+    let mut partitions = BTreeMap::<HashPartition, (Vec<_>, Vec<_>)>::new();
     for record in uncovered {
-        let cell = HashCell::of(record.extent.hashes, depth);
-        cells.entry(cell).or_default().0.push(record);
+        let partition = HashPartition::of(record.extent.hashes, depth);
+        partitions.entry(partition).or_default().0.push(record);
     }
     for index in indexes {
-        let cell = HashCell::of(hashes_of(&index.blocks), depth);
-        cells.entry(cell).or_default().1.push(index);
+        let partition = HashPartition::of(hashes_of(&index.blocks), depth);
+        partitions.entry(partition).or_default().1.push(index);
     }
-    let planned = cells
+    let planned = partitions
         .into_iter()
-        .filter_map(|(cell, (blocks, indexes))| Some((cell, choose(&blocks, &indexes, new_entries_max)?)));
+        .filter_map(|(partition, (blocks, indexes))| Some((partition, choose(&blocks, &indexes, new_entries_max)?)));
     planned.collect()
 }
 
@@ -69,7 +69,7 @@ pub fn hashes_of<'a>(blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>) -> 
     ranges.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
 }
 
-/// Chooses the blocks of one cell that get an index; `None` if no work is needed. Takes at most `new_entries_max`
+/// Chooses the blocks of one partition that get an index; `None` if no work is needed. Takes at most `new_entries_max`
 /// traces of unindexed blocks, which must fit in memory.
 fn choose(uncovered: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entries_max: u64) -> Option<PlannedIndex> {
     let mut uncovered: Vec<_> = uncovered.iter().filter(|record| record.traces > 0).collect();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use block::word_index::{CoveredBlock, WordIndexWriter};
 use block::{Block, Columns, Field, JoiningReader, RangeReader};
-use catalog::{BlockRecord, CatalogView, Command, ObjectId, ObjectRecord, TraceIndexRecord};
+use catalog::{BlockRecord, CatalogView, Command, IndexKind, IndexRecord, ObjectId, ObjectRecord};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use hashbrown::HashSet;
 use model::{BlockId, TenantId};
@@ -69,7 +69,7 @@ impl Indexer {
         tenant: &TenantId,
         (old, blocks): (&[&ObjectRecord], &[BlockId]),
         damaged: &mut Vec<BlockId>,
-    ) -> Result<Option<TraceIndexRecord>> {
+    ) -> Result<Option<IndexRecord>> {
         let reader = self.store.reader();
         let scratch = |suffix| self.scratch_dir.join(format!("{}{suffix}.parquet", id.0));
         let (_runs, spill) = ScratchFile::create_readable(scratch("-runs"))?;
@@ -110,13 +110,15 @@ impl Indexer {
             .block_on(async move { (writer.write(&reader, &mut sink).await, sink) });
         let (written, sink) = writing.await.expect("writing an index does not panic");
         let (directory, entries) = written?;
-        Ok(Some(TraceIndexRecord {
+        Ok(Some(IndexRecord {
             tenant: tenant.clone(),
             object: self
                 .upload(id, Store::word_index_key(tenant, id.0), (&file, sink), directory)
                 .await?,
-            blocks: listed.len() as u32,
-            entries,
+            kind: IndexKind::Words {
+                blocks: listed.len() as u32,
+                entries,
+            },
             // An empty range, so that no lookup of a trace id reads it.
             hashes: Some((0, 0)),
         }))

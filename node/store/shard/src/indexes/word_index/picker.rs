@@ -26,7 +26,7 @@ const STALE_SECONDS_MAX: u64 = 24 * 3_600;
 
 /// An index, counted without the blocks that have left the catalog.
 #[derive(Debug, Clone)]
-pub struct Existing {
+pub struct ExistingWordIndex {
     object: ObjectId,
     spans: u64,
     bytes: u64,
@@ -34,7 +34,7 @@ pub struct Existing {
     is_stale: bool,
 }
 
-impl Existing {
+impl ExistingWordIndex {
     pub fn new(object: ObjectId, bytes: u64, blocks: &[CoveredBlock], is_live: impl Fn(BlockId) -> bool) -> Self {
         let live = Vec::from_iter(blocks.iter().filter(|block| is_live(block.id)));
         let spans: u64 = live.iter().map(|block| block.spans).sum();
@@ -60,14 +60,14 @@ impl Existing {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Planned {
+pub enum WordIndexJob {
     /// Indexes that cover no block.
     Drop(Vec<ObjectId>),
     /// An index of new `blocks` and of those that the indexes `old` still cover, which it replaces.
     Write { old: Vec<ObjectId>, blocks: Vec<BlockId> },
 }
 
-impl Planned {
+impl WordIndexJob {
     pub(super) fn inputs(&self) -> impl Iterator<Item = BlockId> {
         let (old, blocks) = match self {
             Self::Drop(old) => (old, &[][..]),
@@ -78,13 +78,17 @@ impl Planned {
 }
 
 /// The jobs of one tenant, which share no input. The newest blocks come first.
-pub fn plan(mut uncovered: Vec<&BlockRecord>, mut indexes: Vec<Existing>, now_unix_nanos: u64) -> Vec<Planned> {
+pub fn plan(
+    mut uncovered: Vec<&BlockRecord>,
+    mut indexes: Vec<ExistingWordIndex>,
+    now_unix_nanos: u64,
+) -> Vec<WordIndexJob> {
     let empty = Vec::from_iter(
         indexes
             .extract_if(.., |index| index.spans == 0)
             .map(|index| index.object),
     );
-    let mut jobs = Vec::from_iter((!empty.is_empty()).then_some(Planned::Drop(empty)));
+    let mut jobs = Vec::from_iter((!empty.is_empty()).then_some(WordIndexJob::Drop(empty)));
     indexes.sort_by_key(|index| (index.fill() > INDEX_BYTES_MAX / 2, index.spans, index.object));
     uncovered.retain(|record| record.spans > 0);
     uncovered.sort_by_key(|record| (record.max_unix_nanos, record.id));
@@ -101,12 +105,12 @@ pub fn plan(mut uncovered: Vec<&BlockRecord>, mut indexes: Vec<Existing>, now_un
         }
         // Taking small indexes along saves a job. Large ones would keep the new blocks waiting.
         let old = take_mergeable(&mut indexes, spans, INDEX_BYTES_MAX / 64);
-        batches.push(Planned::Write { old, blocks });
+        batches.push(WordIndexJob::Write { old, blocks });
     }
     // A backlog of blocks must not hold up the merges, or lookups would read ever more indexes.
     let mut batches = batches.into_iter();
     jobs.extend(batches.next());
-    let of_old = |old| Planned::Write {
+    let of_old = |old| WordIndexJob::Write {
         old,
         blocks: Vec::new(),
     };
@@ -123,7 +127,7 @@ pub fn plan(mut uncovered: Vec<&BlockRecord>, mut indexes: Vec<Existing>, now_un
 }
 
 /// Takes the longest run of the first indexes whose last is no larger than the others and `spans` together.
-fn take_mergeable(indexes: &mut Vec<Existing>, mut spans: u64, fill_max: u64) -> Vec<ObjectId> {
+fn take_mergeable(indexes: &mut Vec<ExistingWordIndex>, mut spans: u64, fill_max: u64) -> Vec<ObjectId> {
     let (mut count, mut fill) = (0, 0);
     for (at, index) in indexes.iter().enumerate().take(INPUTS_MAX) {
         fill += index.fill();

@@ -17,7 +17,7 @@ use block::{BlockIndex, Columns};
 use catalog::{BlockRecord, CatalogView, ObjectRecord};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use hashbrown::{HashMap, HashSet};
-use model::words::{Sought, Word, WordFilter};
+use model::words::{SoughtWords, Word, WordFilter};
 use model::{BlockId, TenantId, TimeCoverage};
 
 use crate::error::Result;
@@ -41,7 +41,7 @@ type Masks = HashMap<BlockId, Vec<u64>>;
 /// The places of a query's words.
 #[derive(Debug)]
 pub struct Pruning {
-    sought: Sought,
+    sought: SoughtWords,
     words: Vec<Word>,
     /// Has only blocks with an index.
     masks: Masks,
@@ -55,7 +55,7 @@ impl Pruning {
         blocks: &Blocks,
         view: &CatalogView,
         records: &[&BlockRecord],
-        sought: Sought,
+        sought: SoughtWords,
     ) -> Option<Self> {
         let (tenant, words) = (&records.first()?.tenant, sought.trace.words());
         let wanted = HashSet::from_iter(records.iter().map(|record| record.id));

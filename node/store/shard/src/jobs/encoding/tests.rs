@@ -42,12 +42,12 @@ fn responses() -> Vec<LeaseResponse> {
         JobOutput::Thinned { command, split: traces.clone() },
         JobOutput::Held(vec![Ok(Vec::new()), Err("no".to_owned()), Ok(traces)]),
         JobOutput::Repaired(vec![
-            Mended::WasIntact,
-            Mended::Copied,
-            Mended::Failed(Fault::Missing),
-            Mended::Failed(Fault::Unreadable("503".to_owned())),
-            Mended::Failed(Fault::Damaged),
-            Mended::Failed(Fault::Archived),
+            MendOutcome::WasIntact,
+            MendOutcome::Copied,
+            MendOutcome::Failed(Fault::Missing),
+            MendOutcome::Failed(Fault::Unreadable("503".to_owned())),
+            MendOutcome::Failed(Fault::Damaged),
+            MendOutcome::Failed(Fault::Archived),
         ]),
     ];
     let failures = [Kind::Unavailable, Kind::Corrupt, Kind::Fenced, Kind::Internal].map(|kind| JobFailure {

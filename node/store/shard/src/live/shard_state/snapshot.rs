@@ -6,7 +6,7 @@ use seeded_bugs::SeededBug;
 
 use super::Shard;
 use crate::error::CommandError;
-use crate::live::dedup::{Dedup, Seen};
+use crate::live::dedup::{Dedup, SeenBatch};
 use crate::live::entry_streams::EntryStreams;
 
 const SNAPSHOT_FORMAT: u8 = 1;
@@ -62,7 +62,7 @@ impl Shard {
         while snapshot.has_remaining() {
             let hash = snapshot.get_u128_le();
             let stamped_unix_nanos = snapshot.get_u64_le();
-            seen.push(Seen {
+            seen.push(SeenBatch {
                 hash,
                 stamped_unix_nanos,
                 index: LogIndex(snapshot.get_u64_le()),

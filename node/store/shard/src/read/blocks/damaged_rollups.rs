@@ -1,11 +1,11 @@
 //! The rollups that this node has found damaged.
 
-use catalog::{ObjectId, ObjectRecord, TraceIndexRecord};
+use catalog::{IndexRecord, ObjectId, ObjectRecord};
 use hashbrown::HashSet;
 use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
-use crate::read::cache::Stored;
+use crate::read::cache::CatalogContents;
 
 /// Covers leave these rollups out. If this node leads the ring, it replaces them.
 #[derive(Debug, Default)]
@@ -14,11 +14,11 @@ pub(crate) struct DamagedRollups {
 }
 
 impl DamagedRollups {
-    pub(crate) fn keep_only(&self, stored: &Stored<'_>) {
+    pub(crate) fn keep_only(&self, stored: &CatalogContents<'_>) {
         self.damaged.lock().retain(|id| stored.has_object(*id));
     }
 
-    pub(crate) fn is_damaged(&self, rollup: &TraceIndexRecord) -> bool {
+    pub(crate) fn is_damaged(&self, rollup: &IndexRecord) -> bool {
         self.damaged.lock().contains(&rollup.object.id)
     }
 

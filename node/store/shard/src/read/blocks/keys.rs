@@ -8,7 +8,7 @@ use catalog::ObjectId;
 use model::BlockId;
 
 use super::{OpenBlock, OpenIndex};
-use crate::read::cache::{Key, Kind, Stored};
+use crate::read::cache::{CatalogContents, Key, Kind};
 
 /// About 300 KB per million spans, and 1 KB per pod.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -22,7 +22,7 @@ impl Key for OpenBlockKey {
         block.memory_bytes
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.0)
     }
 }
@@ -39,7 +39,7 @@ impl Key for TraceFilterKey {
         filter.memory_bytes()
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_block(self.0)
     }
 }
@@ -56,7 +56,7 @@ impl Key for TraceIndexKey {
         open.index.memory_bytes() + 48 * open.numbers.len() + 1024
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_object(self.0)
     }
 }
@@ -73,7 +73,7 @@ impl Key for WordIndexKey {
         index.memory_bytes() + 512
     }
 
-    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+    fn is_current(&self, _: &Self::Value, stored: &CatalogContents<'_>) -> bool {
         stored.has_object(self.0)
     }
 }

@@ -27,7 +27,7 @@ use crate::read::aligned_reader::AlignedReader;
 pub const SPLIT_TRACES_MAX: usize = 16 * 1024;
 
 /// Maximum number of blocks that a new block is compared with. At high rates blocks are merged within a shard's hash
-/// range ([`crate::compaction::hash_cell`]), so an hour has a few dozen of them.
+/// range ([`crate::compaction::hash_partition`]), so an hour has a few dozen of them.
 pub const COMPARED_MAX: usize = 1024;
 /// Maximum number of filters read for one new block. The filters of this node's own flushes are in memory.
 pub const FILTERS_READ_MAX: usize = 128;

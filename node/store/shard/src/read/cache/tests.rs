@@ -20,7 +20,7 @@ macro_rules! key {
                 *bytes
             }
 
-            fn is_current(&self, _: &usize, stored: &Stored<'_>) -> bool {
+            fn is_current(&self, _: &usize, stored: &CatalogContents<'_>) -> bool {
                 stored.objects.has(&self.0.to_string())
             }
         }
@@ -67,7 +67,7 @@ fn one_call_evicts_deleted_data_from_every_pool() {
         caches.insert(Day(number), KIB);
         caches.insert(Column(number), KIB);
     }
-    caches.keep_only(&Stored {
+    caches.keep_only(&CatalogContents {
         view: catalog::Catalog::new().view(),
         objects: &["2"].into_iter().collect(),
     });

@@ -26,7 +26,7 @@ use crate::recovery::rebuild::{Confirmation, RebuildOptions, Rebuilt, rebuild_co
 use crate::recovery::restore::ROUNDS_MAX;
 use crate::store::incomplete_uploads::IncompleteUpload;
 use crate::store::transfer::marks::{Mark, marked_object, marked_objects};
-use crate::store::transfer::{self, Archived, Fault, Mended, STREAMS, Sizes};
+use crate::store::transfer::{self, ArchivedCopyPolicy, Fault, MendOutcome, STREAMS, Sizes};
 use crate::store::{POLICIES_KEY, Store, is_merged};
 
 /// With more objects that cannot be read, the bucket is failing as a whole.
@@ -60,7 +60,7 @@ pub struct Run<'a> {
 
 /// The result of a run that has made a snapshot.
 #[derive(Debug)]
-pub struct Completed {
+pub struct CompletedBackup {
     pub snapshot: Snapshot,
     pub objects_copied: u64,
     pub bytes_copied: u64,
@@ -76,7 +76,7 @@ pub struct Completed {
     pub accepted: Vec<Defect>,
 }
 
-impl Completed {
+impl CompletedBackup {
     /// Why expired snapshots still take space.
     pub fn expiry_warning(&self) -> Option<String> {
         let refusal = self.deletion_refusal.as_ref()?;
@@ -128,7 +128,7 @@ impl Backup {
     /// Makes a snapshot of everything that the source had flushed or imported when the run began.
     ///
     /// Errors, cancel: the kept snapshots are intact, and the next run reuses the copies.
-    pub async fn run(&self, run: Run<'_>, new_block_id: &(dyn Fn() -> BlockId + Sync)) -> Result<Completed> {
+    pub async fn run(&self, run: Run<'_>, new_block_id: &(dyn Fn() -> BlockId + Sync)) -> Result<CompletedBackup> {
         let mut copies = Copies::default();
         let mut round = 1;
         loop {
@@ -148,7 +148,7 @@ impl Backup {
         is_last: bool,
         copies: &mut Copies,
         new_block_id: &(dyn Fn() -> BlockId + Sync),
-    ) -> Result<Completed> {
+    ) -> Result<CompletedBackup> {
         let data = self.data();
         // A bucket that cannot list them needs a lifecycle rule.
         let interrupted = data.unfinished().await.unwrap_or_default();
@@ -216,7 +216,7 @@ impl Backup {
         }
         remove_leftovers(&data, interrupted, &view, &copies.intact).await?;
         let expiry = expiry::run(self, &index, run.expiry_unix_nanos.map(|_| run.now_unix_nanos)).await?;
-        let completed = Completed {
+        let completed = CompletedBackup {
             snapshot,
             objects_copied: copies.objects,
             bytes_copied: copies.bytes,
@@ -299,8 +299,8 @@ impl Backup {
         let source = run.source.store;
         let data = &self.data();
         let archived = match run.verification {
-            Verification::Share { .. } => Archived::Keep,
-            Verification::All => Archived::Replace,
+            Verification::Share { .. } => ArchivedCopyPolicy::Keep,
+            Verification::All => ArchivedCopyPolicy::Replace,
         };
         let mending = stream::iter(objects).map(|object| async move {
             let mended = transfer::mend(source, data, &object, archived).await;
@@ -311,7 +311,7 @@ impl Backup {
         while let Some((object, mended)) = mending.next().await {
             let key = Arc::clone(&object.path);
             match mended? {
-                Mended::Failed(fault) => {
+                MendOutcome::Failed(fault) => {
                     unreadable += usize::from(matches!(fault, Fault::Unreadable(_)));
                     if unreadable > UNREADABLE_MAX {
                         return Err(BackupError::Unreadable(Defect { key, fault }));
@@ -319,12 +319,12 @@ impl Backup {
                     copies.faults.insert(key, fault);
                     continue;
                 }
-                Mended::Copied => {
+                MendOutcome::Copied => {
                     copies.objects += 1;
                     copies.bytes += object.bytes;
                     copies.repaired += u64::from(present.contains_key(&*key));
                 }
-                Mended::WasIntact => {}
+                MendOutcome::WasIntact => {}
             }
             copies.faults.remove(&key);
             copies.intact.insert(object.id);
@@ -377,7 +377,7 @@ impl Backup {
         Ok(None)
     }
 
-    async fn record(&self, run: Run<'_>, completed: &Completed, oldest_revision: u64) -> Result<()> {
+    async fn record(&self, run: Run<'_>, completed: &CompletedBackup, oldest_revision: u64) -> Result<()> {
         let source = run.source.store;
         let former = Registration::read(source, &self.location).await?.unwrap_or_default();
         let problem = completed.problem();

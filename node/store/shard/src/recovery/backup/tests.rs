@@ -101,7 +101,7 @@ impl Site {
         }
     }
 
-    pub(crate) async fn snapshot(&self) -> Completed {
+    pub(crate) async fn snapshot(&self) -> CompletedBackup {
         self.run(self.usual()).await.unwrap()
     }
 
@@ -113,7 +113,7 @@ impl Site {
         }
     }
 
-    async fn run(&self, run: Run<'_>) -> Result<Completed> {
+    async fn run(&self, run: Run<'_>) -> Result<CompletedBackup> {
         self.backup.run(run, &|| self.source.names.next()).await
     }
 

@@ -86,8 +86,8 @@ async fn run(steps: &[Step], checkpoints_at_end: bool) {
                 fixture.catalog.inner.change(command).await.unwrap();
             }
             Step::Merge => {
-                while let Some(claim) = compactor.next() {
-                    compactor.merge(claim, compactor.merger()).await.unwrap();
+                while let Some(reservation) = compactor.next() {
+                    compactor.merge(reservation, compactor.merger()).await.unwrap();
                 }
             }
             Step::Checkpoint => {

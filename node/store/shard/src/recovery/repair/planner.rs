@@ -21,7 +21,7 @@ use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec};
 use crate::recovery::backup::Hold;
 use crate::recovery::restore::RestoreRecord;
 use crate::store::transfer::marks::{Mark, marked_objects};
-use crate::store::transfer::{Fault, Mended};
+use crate::store::transfer::{Fault, MendOutcome};
 use crate::store::{Store, object_of};
 
 const LOSSES_NAMED_MAX: usize = 3;
@@ -82,7 +82,7 @@ pub struct Progress {
 
 /// The objects of one job.
 #[derive(Debug)]
-pub struct Claim(Vec<ObjectId>);
+pub struct RepairReservation(Vec<ObjectId>);
 
 impl std::fmt::Debug for RepairsOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -265,15 +265,15 @@ impl Repairs {
         self.has_backup() && self.with_state(|state| state.is_restoring() && state.wanted.has_untried()) == Some(true)
     }
 
-    /// Claims the objects with the newest spans.
-    pub fn next_planned(&self) -> Option<Claim> {
+    /// Reserves the objects with the newest spans.
+    pub fn next_planned(&self) -> Option<RepairReservation> {
         let objects = self.with_state(|state| state.wanted.take_job())?;
-        (!objects.is_empty()).then_some(Claim(objects))
+        (!objects.is_empty()).then_some(RepairReservation(objects))
     }
 
     /// Has `runner` repair the objects. Those that fail are tried again after a backoff.
-    pub async fn repair(&self, claim: Claim, runner: &dyn JobRunner) {
-        let Claim(objects) = claim;
+    pub async fn repair(&self, reservation: RepairReservation, runner: &dyn JobRunner) {
+        let RepairReservation(objects) = reservation;
         let job = JobSpec::Repair {
             objects: objects.clone(),
         };
@@ -283,16 +283,16 @@ impl Repairs {
         });
         let outcomes = outcomes.unwrap_or_else(|error| {
             tracing::warn!(error = &error as &dyn std::error::Error, "a repair failed");
-            vec![Mended::Failed(Fault::Unreadable(error.with_causes())); objects.len()]
+            vec![MendOutcome::Failed(Fault::Unreadable(error.with_causes())); objects.len()]
         });
         for (object, mended) in objects.into_iter().zip(outcomes) {
             self.record(object, mended).await;
         }
     }
 
-    async fn record(&self, object: ObjectId, mended: Mended) {
+    async fn record(&self, object: ObjectId, mended: MendOutcome) {
         let RepairsOptions { store, clock, .. } = &self.options;
-        if let Mended::Failed(fault) = mended {
+        if let MendOutcome::Failed(fault) = mended {
             self.with_state(|state| state.wanted.fail(object, fault, clock.monotonic()));
             return;
         }
@@ -302,7 +302,7 @@ impl Repairs {
         }
         self.with_state(|state| {
             state.wanted.remove(object);
-            if mended == Mended::Copied && !state.is_restoring() {
+            if mended == MendOutcome::Copied && !state.is_restoring() {
                 tracing::warn!(object = %object.0, "copied a lost or damaged object back from the backup");
                 count(&self.options.metrics.objects_repaired, 1);
                 state.repaired_unix_nanos = Some(clock.unix_nanos());

@@ -54,8 +54,8 @@ impl Repairing {
     /// Runs every job that is due.
     pub(crate) async fn settle(&self) -> Progress {
         self.repairs.plan(true).await.unwrap();
-        while let Some(claim) = self.repairs.next_planned() {
-            self.repairs.repair(claim, self).await;
+        while let Some(reservation) = self.repairs.next_planned() {
+            self.repairs.repair(reservation, self).await;
         }
         self.repairs.plan(true).await.unwrap();
         self.repairs.progress().unwrap()
@@ -120,13 +120,13 @@ async fn an_object_that_has_left_the_catalog_does_not_come_back() {
     site.source.store.delete(key).await.unwrap();
     cluster.repairs.request_listing();
     cluster.repairs.plan(true).await.unwrap();
-    let claim = cluster.repairs.next_planned().unwrap();
+    let reservation = cluster.repairs.next_planned().unwrap();
     let expiry = Command::Delete {
         ids: vec![site.source.view().blocks().next().unwrap().id],
         reason: DeleteReason::Retention,
     };
     cluster.fixture.catalog.change(expiry).await.unwrap();
-    cluster.repairs.repair(claim, &cluster).await;
+    cluster.repairs.repair(reservation, &cluster).await;
     assert_eq!(site.source.store.get_optional(key).await.unwrap(), None);
     assert_eq!(cluster.settle().await, Progress::default());
 }

@@ -28,17 +28,17 @@ impl Stored {
 #[tokio::test]
 async fn the_target_gets_the_better_copy_and_a_damaged_one_is_marked() {
     use Stored::{Absent, Flipped, Intact, Truncated};
-    let damaged = Mended::Failed(Fault::Damaged);
+    let damaged = MendOutcome::Failed(Fault::Damaged);
     let cases = [
-        (Intact, Absent, Mended::Copied, Intact),
-        (Intact, Flipped, Mended::Copied, Intact),
-        (Intact, Truncated, Mended::Copied, Intact),
-        (Flipped, Intact, Mended::WasIntact, Intact),
+        (Intact, Absent, MendOutcome::Copied, Intact),
+        (Intact, Flipped, MendOutcome::Copied, Intact),
+        (Intact, Truncated, MendOutcome::Copied, Intact),
+        (Flipped, Intact, MendOutcome::WasIntact, Intact),
         (Flipped, Absent, damaged.clone(), Flipped),
         (Truncated, Absent, damaged.clone(), Truncated),
         (Truncated, Flipped, damaged.clone(), Flipped),
         (Absent, Flipped, damaged, Flipped),
-        (Absent, Absent, Mended::Failed(Fault::Missing), Absent),
+        (Absent, Absent, MendOutcome::Failed(Fault::Missing), Absent),
     ];
     for bytes in [1, PART_BYTES + 2] {
         let content = Bytes::from(vec![7; usize::try_from(bytes).unwrap()]);
@@ -58,7 +58,7 @@ async fn the_target_gets_the_better_copy_and_a_damaged_one_is_marked() {
                     store.upload("key", stored).await.unwrap();
                 }
             }
-            let mended = mend(&source, &target, &object, Archived::Keep).await.unwrap();
+            let mended = mend(&source, &target, &object, ArchivedCopyPolicy::Keep).await.unwrap();
             assert_eq!(mended, outcome, "{case}");
             let left = target.get_optional("key").await.unwrap();
             assert!(left == afterwards.of(&content), "{case}");

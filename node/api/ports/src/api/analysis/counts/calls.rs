@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use comparison::conditions::{all_of, any_of, equals, first_is, may_be};
 use counts::definitions::ENVIRONMENT;
-use counts::{Callees, Key, Peer, Service, Table, Tally, Text, peer_label};
+use counts::{Callees, Key, Peer, Service, SpanTally, Table, Text, peer_label};
 use error_groups::PeerChoice;
 use serde_json::json;
 
@@ -42,7 +42,7 @@ enum Crossing {
 }
 
 impl<'a> Edge<'a> {
-    fn add(&mut self, call: &'a Key, tally: &Tally, chosen: Chosen<'_>) {
+    fn add(&mut self, call: &'a Key, tally: &SpanTally, chosen: Chosen<'_>) {
         let is_caller_outside = !chosen.has_environment(&call.service);
         self.crossing.extend(match &call.other {
             Some(callee) if call.peer == Peer::Service => {
@@ -205,7 +205,7 @@ impl Writer {
     }
 
     fn callers(&mut self, table: &Table, chosen: Chosen<'_>) {
-        let mut sent = BTreeMap::<Service, Tally>::new();
+        let mut sent = BTreeMap::<Service, SpanTally>::new();
         let mut linking = BTreeSet::new();
         for series in table.series() {
             let call = series.key;
@@ -219,7 +219,7 @@ impl Writer {
             }
         }
         let namespaces = Namespaces::of(table);
-        let mut all = Tally::default();
+        let mut all = SpanTally::default();
         sent.values().for_each(|tally| all.add(tally));
         self.head["allCallers"] = json!({
             "count": number(all.weight),
@@ -296,7 +296,7 @@ mod tests {
 
     use super::*;
 
-    fn any_call() -> impl Strategy<Value = (Key, u32, Tally)> {
+    fn any_call() -> impl Strategy<Value = (Key, u32, SpanTally)> {
         let service = || select(vec!["a", "b", "c", "d"]).prop_map(|name| Service::new("", "", name));
         let peer = select(vec![Peer::Host, Peer::Host, Peer::Unnamed, Peer::Consumed]);
         let names = [select(vec!["a", "b", "x", "y"]), select(vec!["", "x"])];
@@ -310,7 +310,7 @@ mod tests {
                     other,
                     ..Key::default()
                 };
-                (key, 0, Tally::of_many(spans, 1, false, model::weight::ONE))
+                (key, 0, SpanTally::of_many(spans, 1, false, model::weight::ONE))
             },
         )
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use counts::{Key, Series, Table, Tally};
+use counts::{Key, Series, SpanTally, Table};
 use query::reason::{Code, Reason};
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ impl Writer {
         row
     }
 
-    fn by_step(&self, series: Series<'_>, empty: &Value, value: impl Fn(&Tally) -> Value) -> Value {
+    fn by_step(&self, series: Series<'_>, empty: &Value, value: impl Fn(&SpanTally) -> Value) -> Value {
         let mut points = vec![empty.clone(); self.steps];
         for (step, tally) in series.points().take_while(|(step, _)| (*step as usize) < self.steps) {
             points[step as usize] = value(&tally);
@@ -95,6 +95,6 @@ pub(super) fn number(weight: u64) -> Value {
     }
 }
 
-fn seconds(tally: &Tally, quantile: f64) -> Value {
+fn seconds(tally: &SpanTally, quantile: f64) -> Value {
     tally.quantile_nanos(quantile).map(|nanos| nanos.round() / 1e9).into()
 }

@@ -6,7 +6,7 @@ use comparison::conditions::{SERVICE, equals, first_is, is_unnamed};
 use counts::definitions::NAMESPACE;
 use counts::{Key, Service, Table};
 
-use crate::api::params::Counted;
+use crate::api::params::CountedRange;
 
 /// The services that a request asks about. `None` is any.
 #[derive(Clone, Copy)]
@@ -17,7 +17,7 @@ pub(in crate::api) struct Chosen<'a> {
 }
 
 impl<'a> Chosen<'a> {
-    pub(in crate::api) fn of(counted: &'a Counted) -> Self {
+    pub(in crate::api) fn of(counted: &'a CountedRange) -> Self {
         Self {
             name: counted.plan.service.as_deref(),
             namespace: counted.namespace.as_deref(),

@@ -102,7 +102,7 @@ impl Site {
     }
 
     /// Two intervals of the leader's backups and repairs. Returns the last run.
-    async fn heal(&self) -> Completed {
+    async fn heal(&self) -> CompletedBackup {
         let leader = Repairing::new(&self.source, Catalog::of((*self.source.view()).clone()), &self.backup);
         let checkpointer = self.source.checkpointer();
         let mut last = None;

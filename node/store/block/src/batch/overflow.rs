@@ -1,4 +1,4 @@
-//! Encodes the tail column: the raw OTLP `attributes` fields of all attributes without a column of their own.
+//! Encodes the overflow column: the raw OTLP `attributes` fields of all attributes without a column of their own.
 
 use model::column::{DictView, Values};
 use model::{ValueRef, ValueType, llm_messages};
@@ -12,8 +12,8 @@ use crate::page::{Compress, Data, Extent, RawFields};
 use crate::rows::{AttributeView, SparseView, TextView, value_at};
 use crate::schema::Schema;
 
-/// An attribute column of one source that is stored in the tail.
-struct TailColumn<'a> {
+/// An attribute column of one source that is stored in the overflow.
+struct OverflowColumn<'a> {
     base: u32,
     view: AttributeView<'a>,
     number: Option<u32>,
@@ -21,7 +21,7 @@ struct TailColumn<'a> {
     has_messages: bool,
 }
 
-/// A stable counting sort by the first number. A comparison sort takes as long as compressing the tail.
+/// A stable counting sort by the first number. A comparison sort takes as long as compressing the overflow.
 fn by_position(entries: Vec<(u32, u32, u32)>) -> Vec<(u32, u32, u32)> {
     let mut next = vec![0u32; entries.iter().map(|entry| entry.0 as usize + 1).max().unwrap_or(0)];
     entries.iter().for_each(|entry| next[entry.0 as usize] += 1);
@@ -38,11 +38,11 @@ fn by_position(entries: Vec<(u32, u32, u32)>) -> Vec<(u32, u32, u32)> {
 }
 
 impl<'a> Batch<'a> {
-    pub(super) fn tail(&mut self, schema: &Schema) -> Result<EncodedColumn> {
-        let columns = self.tail_columns(schema);
+    pub(super) fn overflow(&mut self, schema: &Schema) -> Result<EncodedColumn> {
+        let columns = self.overflow_columns(schema);
         let raw = columns.len() as u32;
         // Entries are (position, column, index in the column). Sorting them puts a span's fields in key order,
-        // regardless of the order in the sources. After `columns` come two for each source: its tail and its LLM messages.
+        // regardless of the order in the sources. After `columns` come two for each source: its overflow and its LLM messages.
         let mut entries: Vec<(u32, u32, u32)> = Vec::new();
         for (c, column) in columns.iter().enumerate() {
             let position = &self.layout.position[column.base as usize..];
@@ -54,7 +54,7 @@ impl<'a> Batch<'a> {
             let with_messages = source
                 .llm_messages
                 .map_or(&[][..], |messages| messages.attributes.rows());
-            for (kind, rows) in (0..).zip([source.tail.rows, with_messages]) {
+            for (kind, rows) in (0..).zip([source.overflow.rows, with_messages]) {
                 for (index, row) in (0..).zip(rows) {
                     entries.push((
                         self.layout.position[(base + row) as usize],
@@ -79,23 +79,23 @@ impl<'a> Batch<'a> {
             let (mut keys, mut has_messages) = (vec![false; CATALOGUE_KEYS_MAX], false);
             for (at, &(position, c, index)) in here.iter().enumerate() {
                 match columns.get(c as usize) {
-                    Some(tail) => {
-                        has_messages |= tail.has_messages;
-                        self.tail_value(tail, index as usize, g, &mut keys, &mut text.bytes);
+                    Some(overflow) => {
+                        has_messages |= overflow.has_messages;
+                        self.overflow_value(overflow, index as usize, g, &mut keys, &mut text.bytes);
                     }
                     None => {
                         let source = &self.sources[(c - raw) as usize / 2];
                         if let Some(all) = source.llm_messages.filter(|_| (c - raw) % 2 == 1) {
                             let (row, mut fields) = (all.attributes.rows()[index as usize], Vec::new());
                             all.attributes.write(row, &mut fields);
-                            self.tail_fields(&fields, true, g, &mut keys)?;
+                            self.overflow_fields(&fields, true, g, &mut keys)?;
                             messages.resize(self.rows.len(), None);
                             messages.push(Some((&all.attributes, row)));
                             has_messages = true;
                         } else {
-                            let fields = source.tail.text.get(index as usize);
+                            let fields = source.overflow.text.get(index as usize);
                             text.bytes.extend_from_slice(fields);
-                            self.tail_fields(fields, false, g, &mut keys)?;
+                            self.overflow_fields(fields, false, g, &mut keys)?;
                         }
                     }
                 }
@@ -104,7 +104,7 @@ impl<'a> Batch<'a> {
                     self.rows.push(position - group.start);
                 }
             }
-            self.group_stats[g].tail_keys = (0..)
+            self.group_stats[g].overflow_keys = (0..)
                 .zip(keys)
                 .filter_map(|(number, occurs)| occurs.then_some(number))
                 .collect();
@@ -119,7 +119,7 @@ impl<'a> Batch<'a> {
                     Compress::Everything,
                 )?
             } else {
-                self.chunker.tail(group.rows(), SparseView { rows, text })?
+                self.chunker.overflow(group.rows(), SparseView { rows, text })?
             });
         }
         Ok(column)
@@ -127,7 +127,7 @@ impl<'a> Batch<'a> {
 
     /// The sources' attribute columns that have no column in the file, sorted by key. Also counts them in the
     /// catalogue.
-    fn tail_columns(&mut self, schema: &Schema) -> Vec<TailColumn<'a>> {
+    fn overflow_columns(&mut self, schema: &Schema) -> Vec<OverflowColumn<'a>> {
         let promoted: hashbrown::HashSet<(&[u8], ValueType)> = schema
             .attributes()
             .iter()
@@ -135,11 +135,11 @@ impl<'a> Batch<'a> {
             .collect();
         let mut found: Vec<(u32, AttributeView<'a>)> = Vec::new();
         for (base, source) in self.bases.iter().zip(self.sources) {
-            let tail = source
+            let overflow = source
                 .attributes
                 .iter()
                 .filter(|a| !promoted.contains(&(a.key, a.value_type)));
-            let written = tail.filter(|a| a.rows().iter().any(|row| self.is_written(*base, *row)));
+            let written = overflow.filter(|a| a.rows().iter().any(|row| self.is_written(*base, *row)));
             found.extend(written.map(|a| (*base, *a)));
         }
         found.sort_by(|(_, a), (_, b)| (a.key, a.value_type).cmp(&(b.key, b.value_type)));
@@ -169,7 +169,7 @@ impl<'a> Batch<'a> {
                         .collect();
                     attribute_stats.count_texts(number, 0, used.len() as u64, used.iter().copied());
                 }
-                TailColumn {
+                OverflowColumn {
                     base,
                     view,
                     number,
@@ -179,18 +179,25 @@ impl<'a> Batch<'a> {
             .collect()
     }
 
-    fn tail_value(&mut self, tail: &TailColumn<'a>, index: usize, g: usize, keys: &mut [bool], out: &mut Vec<u8>) {
-        let Some(value) = value_at(&tail.view.column.values, index) else {
+    fn overflow_value(
+        &mut self,
+        overflow: &OverflowColumn<'a>,
+        index: usize,
+        g: usize,
+        keys: &mut [bool],
+        out: &mut Vec<u8>,
+    ) {
+        let Some(value) = value_at(&overflow.view.column.values, index) else {
             return;
         };
-        model::table::write_attribute(out, tail.view.key, value);
-        self.section.attribute_stats.count_others(tail.number, 1, None);
-        self.record_tail_key(tail.number, g, keys);
+        model::table::write_attribute(out, overflow.view.key, value);
+        self.section.attribute_stats.count_others(overflow.number, 1, None);
+        self.record_overflow_key(overflow.number, g, keys);
     }
 
-    /// Records the keys and strings of raw fields from a source's tail: repeated keys, and keys beyond the table's
+    /// Records the keys and strings of raw fields from a source's overflow: repeated keys, and keys beyond the table's
     /// column limit.
-    fn tail_fields(&mut self, fields: &[u8], are_messages: bool, g: usize, keys: &mut [bool]) -> Result<()> {
+    fn overflow_fields(&mut self, fields: &[u8], are_messages: bool, g: usize, keys: &mut [bool]) -> Result<()> {
         let mut walk = model::proto::Fields::new(fields);
         while let Some(entry) = walk.next_field()? {
             let pair = model::otlp::read_key_value(entry.bytes()?)?;
@@ -208,15 +215,15 @@ impl<'a> Batch<'a> {
                 }
                 _ => self.section.attribute_stats.count_others(number, 1, None),
             }
-            self.record_tail_key(number, g, keys);
+            self.record_overflow_key(number, g, keys);
         }
         Ok(())
     }
 
-    fn record_tail_key(&mut self, number: Option<u32>, g: usize, keys: &mut [bool]) {
+    fn record_overflow_key(&mut self, number: Option<u32>, g: usize, keys: &mut [bool]) {
         match number {
             Some(number) => keys[number as usize] = true,
-            None => self.group_stats[g].tail_is_open = true,
+            None => self.group_stats[g].overflow_is_open = true,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads attributes without a column of their own from the tail column.
+//! Reads attributes without a column of their own from the overflow column.
 
 use std::sync::PoisonError;
 
@@ -12,16 +12,16 @@ use model::{ValueRef, ValueType};
 
 use super::RowGroup;
 use crate::clustered::{OpenFrames, PREFIX_BYTES};
-use crate::decode::{CorruptPage, Plain};
+use crate::decode::{CorruptPage, PlainValues};
 use crate::error::Result;
 use crate::local::ReadBuffer;
-use crate::rows::{Builder, Sparse, Text};
+use crate::rows::{Builder, SparseColumn, Text};
 use crate::schema::Field;
 
 impl RowGroup {
-    /// The values of `key` in the tail, as one sparse column per type. If a row has several values of one type, the
-    /// extra values go into additional columns. Needs [`Field::Tail`].
-    pub fn tail_columns(&self, key: &[u8]) -> Result<Vec<Column>> {
+    /// The values of `key` in the overflow, as one sparse column per type. If a row has several values of one type, the
+    /// extra values go into additional columns. Needs [`Field::Overflow`].
+    pub fn overflow_columns(&self, key: &[u8]) -> Result<Vec<Column>> {
         let mut builders: Vec<(ValueType, Builder)> = Vec::new();
         self.each_row_with(key, |row, fields| {
             for pair in model::otlp::attributes(fields, ATTRIBUTES) {
@@ -35,25 +35,25 @@ impl RowGroup {
         Ok(builders.into_iter().map(|(_, b)| b.finish()).collect())
     }
 
-    /// The keys in the tail with a value that `accepts` takes, if its bytes contain `needle`. Needs [`Field::Tail`].
-    pub(super) fn tail_keys_with(
+    /// The keys in the overflow with a value that `accepts` takes, if its bytes contain `needle`. Needs [`Field::Overflow`].
+    pub(super) fn overflow_keys_with(
         &self,
         needle: &[u8],
         rows: Option<&[u32]>,
         accepts: &dyn Fn(ValueRef<'_>) -> bool,
     ) -> Result<HashSet<Vec<u8>>> {
         let mut keys = HashSet::new();
-        self.each_tail_with(needle, rows, |fields| add_keys(fields, ATTRIBUTES, accepts, &mut keys))?;
+        self.each_overflow_with(needle, rows, |fields| add_keys(fields, ATTRIBUTES, accepts, &mut keys))?;
         Ok(keys)
     }
 
     fn is_clustered(&self) -> bool {
-        let chunk = self.index.chunk(self.group, Field::Tail.ordinal());
+        let chunk = self.index.chunk(self.group, Field::Overflow.ordinal());
         chunk.is_some_and(|(_, meta)| meta.dictionary.is_some())
     }
 
-    /// Visits at least the distinct tails that contain `needle`, of the ascending `rows` or else of all, in any order.
-    pub(crate) fn each_tail_with(
+    /// Visits at least the distinct overflows that contain `needle`, of the ascending `rows` or else of all, in any order.
+    pub(crate) fn each_overflow_with(
         &self,
         needle: &[u8],
         rows: Option<&[u32]>,
@@ -63,7 +63,7 @@ impl RowGroup {
             return self.each_row_with(needle, |_, fields| visit(fields));
         }
         let (finder, mut entries) = (Finder::new(needle), Text::default());
-        self.chunk(Field::Tail.ordinal(), |chunk| {
+        self.chunk(Field::Overflow.ordinal(), |chunk| {
             let mut buffer = ReadBuffer::default();
             let frames = match rows {
                 Some(rows) => chunk.frames_at(rows, &mut buffer)?,
@@ -78,33 +78,36 @@ impl RowGroup {
         })
     }
 
-    /// Visits at least the rows whose tail contains `needle`, which must be a key if the tail is clustered.
+    /// Visits at least the rows whose overflow contains `needle`, which must be a key if the overflow is clustered.
     fn each_row_with(&self, needle: &[u8], mut visit: impl FnMut(u32, &[u8]) -> Result<(), Malformed>) -> Result<()> {
         let rows = 0..self.len() as u32;
-        if self.is_streamed(Field::Tail) {
-            return self.each_row(Field::Tail, &rows, visit);
+        if self.is_streamed(Field::Overflow) {
+            return self.each_row(Field::Overflow, &rows, visit);
         }
-        let Sparse { rows, text } = match self.is_clustered() {
-            true => self.chunk(Field::Tail.ordinal(), |chunk| {
+        let SparseColumn { rows, text } = match self.is_clustered() {
+            true => self.chunk(Field::Overflow.ordinal(), |chunk| {
                 chunk.clustered_rows(&rows, Some(needle), &mut OpenFrames::new())
             })?,
-            false => self.sparse(Field::Tail, &rows)?,
+            false => self.sparse(Field::Overflow, &rows)?,
         };
         let visited =
             containing(&text, &Finder::new(needle)).try_for_each(|at| visit(*rows.get(at)?, text.view().get(at)).ok());
-        visited.ok_or_else(|| self.corrupt_field(Field::Tail, "raw fields"))
+        visited.ok_or_else(|| self.corrupt_field(Field::Overflow, "raw fields"))
     }
 
-    /// All attributes in the tail by key, each as [`RowGroup::tail_columns`] returns it. Makes a single pass, for
-    /// callers that need many keys. Needs [`Field::Tail`].
-    pub fn tail_attributes(&self) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
-        self.tail_attributes_where(|_| true)
+    /// All attributes in the overflow by key, each as [`RowGroup::overflow_columns`] returns it. Makes a single pass, for
+    /// callers that need many keys. Needs [`Field::Overflow`].
+    pub fn overflow_attributes(&self) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
+        self.overflow_attributes_where(|_| true)
     }
 
-    /// [`RowGroup::tail_attributes`] for some keys.
-    pub fn tail_attributes_where(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
+    /// [`RowGroup::overflow_attributes`] for some keys.
+    pub fn overflow_attributes_where(
+        &self,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
         let mut found: HashMap<Vec<u8>, Vec<(ValueType, Builder)>> = HashMap::new();
-        self.each_row(Field::Tail, &(0..self.len() as u32), |row, fields| {
+        self.each_row(Field::Overflow, &(0..self.len() as u32), |row, fields| {
             let mut walk = model::proto::Fields::new(fields);
             while let Some(entry) = walk.next_field()? {
                 let pair = model::otlp::read_key_value(entry.bytes()?)?;
@@ -123,16 +126,16 @@ impl RowGroup {
     }
 
     /// Decodes an optional column of byte strings.
-    pub(super) fn sparse(&self, field: Field, rows: &std::ops::Range<u32>) -> Result<Sparse> {
-        if field == Field::Tail && self.is_clustered() {
-            let mut open = self.tail_frames.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn sparse(&self, field: Field, rows: &std::ops::Range<u32>) -> Result<SparseColumn> {
+        if field == Field::Overflow && self.is_clustered() {
+            let mut open = self.overflow_frames.lock().unwrap_or_else(PoisonError::into_inner);
             return self.chunk(field.ordinal(), |chunk| chunk.clustered_rows(rows, None, &mut open));
         }
         let decoded = self.decode_rows(field.ordinal(), rows)?;
         let listed = decoded.rows.unwrap_or_else(|| (0..rows.len() as u32).collect());
         let text = match decoded.values {
-            Plain::Text(text) => text,
-            Plain::Ids {
+            PlainValues::Text(text) => text,
+            PlainValues::Ids {
                 ids,
                 dictionary: crate::decode::Dictionary::Text(dictionary),
             } => {
@@ -143,7 +146,7 @@ impl RowGroup {
             }
             _ => return Err(self.corrupt_field(field, "text")),
         };
-        Ok(Sparse { rows: listed, text })
+        Ok(SparseColumn { rows: listed, text })
     }
 }
 
