@@ -3,6 +3,8 @@
 //! Clusters upgrade at different times, so no field may change its number or meaning; the golden files in `testdata/v1` check that.
 //! Readers skip unknown fields. A change that an older cluster must not ignore needs a new kind of question, or a new path.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod matches;
 mod metrics;
 pub mod question;

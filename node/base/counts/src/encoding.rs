@@ -12,6 +12,8 @@
 //! ```
 //! Numbers are LEB128.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::cell::OnceCell;
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use std::sync::Arc;
 use classifier::Peer;
 use hashbrown::HashMap;
 use model::ByteReader;
+use model::casts::to_u32;
 use model::proto::{write_sized, write_varint};
 
 use crate::definitions::SERVICE_KEYS;
@@ -47,7 +50,7 @@ impl Table {
                 services.len() as u64 - 1
             });
         }
-        for number in [self.resolution, earliest, services.len() as u32] {
+        for number in [self.resolution, earliest, to_u32(services.len())] {
             write_varint(out, number.into());
         }
         for value in services.iter().flat_map(|service| &*service.0) {
@@ -124,7 +127,7 @@ impl Table {
                 time = time.checked_add(times.varint32().filter(|delta| *delta > 0 || at == 0)?)?;
                 let packed = tallies.take(lengths.varint32()? as usize)?;
                 if is_wanted {
-                    let key = table.keys.len() as u32;
+                    let key = to_u32(table.keys.len());
                     table.cells.push(key, time, |out| out.extend_from_slice(packed));
                 }
             }
@@ -190,7 +193,8 @@ impl<'a> StoredService<'a> {
 }
 
 fn write_subject(subject: &Subject, out: &mut Vec<u8>) {
-    let origin = ORIGINS.iter().take_while(|origin| **origin != subject.origin).count() as u8;
+    let origin =
+        u8::try_from(ORIGINS.iter().take_while(|origin| **origin != subject.origin).count()).unwrap_or(u8::MAX);
     let flags =
         u8::from(subject.is_request) | u8::from(subject.is_unlisted) << 1 | u8::from(subject.is_without_other) << 2;
     out.push(flags | origin << 3);

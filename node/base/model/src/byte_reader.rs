@@ -4,6 +4,8 @@
 //! Every read is bounds-checked and returns `None` if the input is truncated or a number overflows, so a decoder is a
 //! straight line of `?`. The caller maps `None` to its format's error.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use crate::proto::take_varint;
 
 /// A cursor over untrusted bytes.

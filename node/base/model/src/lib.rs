@@ -13,6 +13,7 @@
 
 pub mod backoff;
 pub mod byte_reader;
+pub mod casts;
 pub mod cells;
 pub mod clock;
 pub mod column;

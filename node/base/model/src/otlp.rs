@@ -7,6 +7,8 @@
 //! ```
 //! The walker only parses the structure. `wire::ingest` validates UTF-8, ids and limits, once.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use crate::ids::{SpanId, TraceId};
 use crate::proto::{self, Entry, Field, Fields, Malformed};
 
@@ -122,6 +124,7 @@ pub enum RawSpanField<'a> {
 }
 
 /// The tag of a span's `attributes` field.
+#[expect(clippy::cast_possible_truncation, reason = "the number is a small constant")]
 const ATTRIBUTE_TAG: u8 = (span_field::ATTRIBUTES as u8) << 3 | 2;
 
 /// Reads one span in one pass: single-valued fields go into the view, and all others are passed to `each` in wire

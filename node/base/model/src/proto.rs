@@ -3,6 +3,8 @@
 //! Hand-written because the ingest path must not build one owned struct per span: walking the same bytes is nine times
 //! cheaper than decoding them. Every read is bounds-checked; a bad length or a bad wire type is [`Malformed`].
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 /// Why bytes are not a protobuf message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
@@ -210,6 +212,7 @@ fn take_long_varint(from: &mut &[u8]) -> Result<u64, Malformed> {
 
 /// Appends a varint.
 #[inline]
+#[expect(clippy::cast_possible_truncation, reason = "the loop has left seven bits")]
 pub fn write_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push((value & 0x7f) as u8 | 0x80);

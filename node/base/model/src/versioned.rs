@@ -3,6 +3,8 @@
 //! Fields are only ever added, with new numbers, and a reader ignores unknown fields. Equal values have equal bytes as
 //! long as the writer puts fields in order and sorts its maps.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::sync::Arc;
 
 use crate::InvalidTenant;

@@ -2,6 +2,8 @@
 //!
 //! All gRPC ports use this for errors. Requests are unframed by [`framing`].
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 pub mod framing;
 
 use std::convert::Infallible;

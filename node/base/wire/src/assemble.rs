@@ -104,6 +104,7 @@ pub struct AssembledTrace {
 /// Maximum size of the tag and length prefix of a nested message.
 const PREFIX_BYTES_MAX: usize = 6;
 /// An empty `status` field of a span.
+#[expect(clippy::cast_possible_truncation, reason = "the number is a small constant")]
 const UNSET_STATUS: [u8; 2] = [(span_field::STATUS << 3 | 2) as u8, 0];
 
 impl TraceAssembler {

@@ -15,6 +15,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::casts::to_u32;
 use model::otlp::{self, Fault, Owner, SpanView, Visit};
 use model::proto::Malformed;
 use model::{ShardId, SpanId, TenantId, TraceId};
@@ -389,7 +390,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
     #[inline]
     fn add_to_run(&mut self, trace_id: TraceId, part: u32) {
         let scan = &mut self.scan;
-        let first_row = scan.rows.len() as u32;
+        let first_row = to_u32(scan.rows.len());
         match scan.runs.last_mut() {
             Some(run) if run.trace_id == trace_id && run.part == part => run.row_count += 1,
             _ => {
@@ -454,7 +455,7 @@ impl<'a> Scan<'a> {
         self.runs.truncate(start.runs);
         if let Some(run) = self.runs.last_mut() {
             // The last run may extend past the mark.
-            run.row_count = run.row_count.min(start.rows as u32 - run.first_row);
+            run.row_count = run.row_count.min(to_u32(start.rows) - run.first_row);
         }
     }
 
@@ -505,8 +506,8 @@ impl<'a> Scan<'a> {
 fn part_of(offset: usize, bytes: usize) -> u32 {
     const SHARED_BYTES_MAX: usize = PART_BYTES / 2;
     match bytes <= SHARED_BYTES_MAX {
-        true => (offset / PART_BYTES) as u32,
-        false => 1 << 31 | (offset / SHARED_BYTES_MAX) as u32,
+        true => to_u32(offset / PART_BYTES),
+        false => 1 << 31 | to_u32(offset / SHARED_BYTES_MAX),
     }
 }
 

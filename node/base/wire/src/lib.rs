@@ -14,6 +14,8 @@
 //! Out of scope: sockets, calls, routes and responses to exporters (`ports`), the span model (`model`), the log itself
 //! (`wal`).
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 pub mod assemble;
 pub mod error;
 pub mod frame;

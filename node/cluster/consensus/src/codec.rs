@@ -15,6 +15,8 @@
 //! group       kind u8 (0 ring, 1 shard) | shard u32 | generation u64
 //! ```
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 pub(crate) mod wire;
 
 use std::collections::BTreeSet;

@@ -11,6 +11,7 @@
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use consensus::{ENTRY_BYTES_MAX, GroupId, PeerMessage};
 use crc_fast::{CrcAlgorithm, checksum};
+use model::casts::to_u32;
 use model::{Generation, ShardId};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Status};
@@ -55,6 +56,7 @@ impl Envelope {
         FIXED_BYTES + 4 * self.message.parts.len() + self.message.bytes() + CRC_BYTES
     }
 
+    #[expect(clippy::cast_possible_truncation, reason = "the checksum has 32 bits")]
     fn encode(&self, out: &mut BytesMut) {
         let begin = out.len();
         out.reserve(self.encoded_len());
@@ -72,10 +74,10 @@ impl Envelope {
         }
         let PeerMessage { head, parts } = &self.message;
         // Messages are far below 4 GiB: the transport bounds them.
-        out.put_u32_le(head.len() as u32);
-        out.put_u32_le(parts.len() as u32);
+        out.put_u32_le(to_u32(head.len()));
+        out.put_u32_le(to_u32(parts.len()));
         for part in parts {
-            out.put_u32_le(part.len() as u32);
+            out.put_u32_le(to_u32(part.len()));
         }
         out.put_slice(head);
         for part in parts {

@@ -153,7 +153,7 @@ impl Hello {
         out.put_u32_le(self.feature_level);
         let address = &self.address.as_bytes()[..self.address.len().min(ADDRESS_BYTES_MAX)];
         // At most ADDRESS_BYTES_MAX.
-        out.put_u16_le(address.len() as u16);
+        out.put_u16_le(u16::try_from(address.len()).unwrap_or(u16::MAX));
         out.put_slice(address);
         out
     }

@@ -21,6 +21,7 @@
 //!
 //! Out of scope: membership and leadership (ring and groups), handling requests (`datastore`).
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
 #![allow(
     clippy::disallowed_methods,
     reason = "the server reads clocks and random numbers and passes them to the other crates"

@@ -522,7 +522,7 @@ impl PeerResponse {
 fn put_text(out: &mut BytesMut, text: &str) {
     let length = text.floor_char_boundary(usize::from(u16::MAX));
     // At most u16::MAX.
-    out.put_u16_le(length as u16);
+    out.put_u16_le(u16::try_from(length).unwrap_or(u16::MAX));
     out.put_slice(&text.as_bytes()[..length]);
 }
 
@@ -539,7 +539,7 @@ const TRACE_LIMITS: [&str; 2] = ["trace_spans_max", "trace_bytes_max"];
 fn put_trace_limit(out: &mut BytesMut, reached: Option<(TraceId, Limit)>) {
     let known = reached.and_then(|(trace_id, limit)| {
         let at = TRACE_LIMITS.iter().position(|setting| *setting == limit.setting)?;
-        Some((at as u8 + 1, trace_id, limit.max))
+        Some((u8::try_from(at).unwrap_or(u8::MAX) + 1, trace_id, limit.max))
     });
     match known {
         None => out.put_u8(0),

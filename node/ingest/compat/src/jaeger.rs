@@ -143,6 +143,7 @@ impl<'a> Span<'a> {
         }
     }
 
+    #[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
     fn map_tags(&self, span: &mut otlp::Span<'a>) {
         let last = |wanted: &[u8]| {
             self.tags

@@ -14,6 +14,8 @@
 //! Out of scope: invalid ids, invalid UTF-8, missing start times and tenants' limits (`wire::ingest` handles them for all
 //! protocols); sockets, credentials and status codes (`ports`).
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod dependencies;
 #[doc(hidden)]
 pub mod fuzzing;

@@ -48,6 +48,10 @@ pub(crate) fn for_each<'a>(
 }
 
 /// A `Timestamp` or `Duration`. A negative one, such as Go's zero time, is 0.
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "protobuf takes the low bits of a varint for a 32-bit field"
+)]
 pub(crate) fn nanos(message: &[u8]) -> Result<u64> {
     let (seconds, nanos) = (varint(message, 1)?.cast_signed(), varint(message, 2)? as i32);
     let total = i128::from(seconds) * 1_000_000_000 + i128::from(nanos);

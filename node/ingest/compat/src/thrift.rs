@@ -113,6 +113,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "Thrift takes the low bits of a varint")]
     pub(crate) fn i16(&mut self) -> Result<i16> {
         match self.is_compact {
             true => Ok(self.i64()? as i16),
@@ -121,6 +122,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "Thrift takes the low bits of a varint")]
     pub(crate) fn i32(&mut self) -> Result<i32> {
         match self.is_compact {
             true => Ok(self.i64()? as i32),

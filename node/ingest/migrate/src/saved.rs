@@ -8,6 +8,8 @@
 //! Invariants: memory is bounded by the largest span, segment, Jaeger trace or protobuf message, not by the file. Every
 //! part that is left out is reported, and so is a file that says itself that it is incomplete. Blocking CPU work.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod archive;
 mod console;
 mod json;

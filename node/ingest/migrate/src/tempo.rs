@@ -6,6 +6,8 @@
 //!
 //! Replicas of a span, and spans that recur in a compacted block, are all sent; the node deduplicates them.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod columns;
 mod file;
 mod meta;

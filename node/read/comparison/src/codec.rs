@@ -2,6 +2,8 @@
 //!
 //! Invariant: every index in a decoded value is within its table.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::hash::Hash;
 
 use model::weight::{HEAVIEST, ONE};

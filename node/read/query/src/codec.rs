@@ -8,6 +8,8 @@
 //! The counts of `compare()` are not part of a [`MetricsPartial`]'s encoding. They are
 //! sent as [`WithComparisons`].
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod plans;
 mod series;
 

@@ -5,6 +5,8 @@
 //! Attribute names are read here, because their characters (`-`, `/`, `*` …) are operators elsewhere: after a scope and a
 //! dot everything up to white space or one of `{}()=~!<>&|^,` is name.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::fmt;
 
 use crate::ast::{Flavour, LinkDirection, Relation};

@@ -8,6 +8,8 @@
 //! Invariants: for any input, neither the recursion depth nor the tree's height exceeds [`limits::DEPTH_MAX`]; a
 //! returned tree satisfies the invariants of [`crate::ast`].
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod expr;
 mod metrics;
 mod words;

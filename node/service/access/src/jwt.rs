@@ -221,6 +221,7 @@ fn object(part: &str) -> Option<Map<String, Value>> {
     }
 }
 
+#[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
 fn time(claims: &Claims, name: &str) -> Result<Option<Timestamp>, &'static str> {
     let Some(value) = claims.get(name) else {
         return Ok(None);

@@ -18,6 +18,7 @@
 //!
 //! Otherwise every request is allowed without `access` in the settings.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
 #![allow(
     clippy::disallowed_methods,
     reason = "the server reads clocks and random numbers and passes them to the other crates"

@@ -11,6 +11,8 @@
 //! A *stripe* is a run of data pages with frames of its own. A merge reads a few rows of many inputs at a time, and holds the
 //! frames of one stripe for each.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod writer;
 
 use std::ops::Range;
@@ -18,6 +20,7 @@ use std::ops::Range;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use model::ByteReader;
+use model::casts::to_u32;
 
 pub(crate) use self::writer::{Clustered, cluster};
 use crate::decode::{Chunk, CorruptPage, Dictionary, PlainValues, decompress_into};
@@ -36,6 +39,7 @@ const BAD: CorruptPage = CorruptPage {
 };
 
 /// Part of the format.
+#[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
 fn key_hash(key: &[u8]) -> u16 {
     twox_hash::XxHash3_64::oneshot(key) as u16
 }
@@ -60,7 +64,7 @@ impl Frame<'_> {
         let mut c = ByteReader::new(&entries.bytes);
         for _ in self.ids.clone() {
             c.u32().and_then(|length| c.take(length as usize)).ok_or(BAD)?;
-            entries.offsets.push((self.plain_bytes - c.len()) as u32);
+            entries.offsets.push(to_u32(self.plain_bytes - c.len()));
         }
         c.is_empty().then_some(()).ok_or(BAD)
     }

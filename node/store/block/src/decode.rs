@@ -4,6 +4,9 @@
 //! are checked against the dictionary's size, and string lengths against the page's end. A decoded column keeps its
 //! dictionary: the decoder never builds one string per row.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
+use model::casts::to_u32;
 use model::column::{Column, Dict, OwnedValues};
 use model::{ByteReader, Value};
 
@@ -189,7 +192,7 @@ impl Chunk<'_> {
     /// Decodes the pages `from..to`. Rows are numbered from the start of page `from`, and are listed only if some are
     /// null.
     pub fn decode(&self, from: usize, to: usize) -> Result<DecodedRows, CorruptPage> {
-        let first_row = from as u32 * PAGE_ROWS;
+        let first_row = to_u32(from) * PAGE_ROWS;
         let mut rows: Option<Vec<u32>> = None;
         let dictionary = self.dictionary()?;
         let known = self.meta.pages.as_slice();
@@ -297,7 +300,7 @@ impl Chunk<'_> {
     ) -> Result<(), CorruptPage> {
         let known = self.meta.pages.as_slice();
         let bad = CorruptPage::new(0, "page list");
-        if known.len() as u32 != self.rows.div_ceil(PAGE_ROWS) {
+        if to_u32(known.len()) != self.rows.div_ceil(PAGE_ROWS) {
             return Err(bad);
         }
         let mut at: u32 = self.meta.dictionary.iter().map(PageMeta::len).sum();
@@ -307,7 +310,7 @@ impl Chunk<'_> {
             at += known.get(passed..i).ok_or(bad)?.iter().map(PageMeta::len).sum::<u32>();
             passed = i + 1;
             let bad = CorruptPage::new(at, "data page");
-            let first_row = i as u32 * PAGE_ROWS;
+            let first_row = to_u32(i) * PAGE_ROWS;
             let rows = PAGE_ROWS.min(self.rows - first_row);
             self.read_ahead(at, &pages[position..], &mut buffer).ok_or(bad)?;
             let stored = self.stored(at, page, &mut buffer).ok_or(bad)?;

@@ -43,6 +43,10 @@
 //! `testdata/` and must stay readable. A new version is needed if an old reader would return a wrong result. New
 //! columns, keys and parts after the known ones need none.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
+use model::casts::to_usize;
+
 /// The newest format version, which the merges of one tenant write from feature level 4 on.
 pub const VERSION: u16 = 3;
 /// The first version whose sections may be clustered.
@@ -145,7 +149,7 @@ pub(crate) fn part_is_sane(stored: usize, plain: u32) -> bool {
 
 /// The fewest stored bytes that [`part_is_sane`] accepts.
 pub(crate) fn part_stored_min(plain: usize) -> usize {
-    plain.saturating_sub(1 << 20).div_ceil(PART_RATIO_MAX as usize)
+    plain.saturating_sub(1 << 20).div_ceil(to_usize(PART_RATIO_MAX))
 }
 
 /// A page may decompress to this many bytes, regardless of its stored size.
@@ -251,6 +255,10 @@ pub mod duration {
     });
 
     /// For each eighth of each octave, the index of the last edge at or below its start.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the product is shifted back into 64 bits"
+    )]
     static STARTS: LazyLock<Vec<u16>> = LazyLock::new(|| {
         (0..64 * 8u64)
             .map(|i| {
@@ -272,7 +280,7 @@ pub mod duration {
         } else {
             (nanos << (3 - octave)) & 7
         };
-        let mut at = STARTS[(octave * 8) as usize + eighth as usize];
+        let mut at = STARTS[(octave * 8) as usize + super::to_usize(eighth)];
         while EDGES.get(usize::from(at) + 1).is_some_and(|edge| *edge <= nanos) {
             at += 1;
         }

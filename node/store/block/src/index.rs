@@ -7,6 +7,8 @@
 //! Invariants after [`BlockIndex::open`]: fences ascend by offset, and in version 1 by trace id;
 //! every page list is bounds-checked when it is looked up.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod chunks;
 mod contents;
 mod owners;

@@ -7,6 +7,8 @@
 //!
 //! Out of scope: finding the traces (`shard::indexes::long_traces`).
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -6,6 +6,8 @@
 //! A read that fails its checksum is retried once before the error is reported: bits flip in transit more often than at
 //! rest.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 
 use crate::error::{Error, Kind, Result};
 use crate::local::LocalFile;
+use model::casts::to_usize;
 
 /// Two ranges closer than this are coalesced into one read. Ranges are read concurrently, so a gap saves only a request's
 /// price. It is less than a column with a byte for each row of a merged block, which a scan would otherwise read for nothing.
@@ -206,7 +209,7 @@ pub fn split_ranges(ranges: &[Range<u64>], joined: &[Range<u64>], read: &[Bytes]
         }
         let (from, to) = (range.start - whole.start, range.end - whole.start);
         // Copied, because a slice would keep the whole read buffer alive.
-        bytes.get(from as usize..to as usize).map(Bytes::copy_from_slice)
+        bytes.get(to_usize(from)..to_usize(to)).map(Bytes::copy_from_slice)
     };
     ranges.iter().filter_map(part).collect()
 }
@@ -247,7 +250,7 @@ impl RangeReader for MemoryReader {
             if range.start > range.end || range.end > self.bytes.len() as u64 {
                 return Err(Error::corrupt(object, self.bytes.len() as u64, "end of object"));
             }
-            Ok(self.bytes.slice(range.start as usize..range.end as usize))
+            Ok(self.bytes.slice(to_usize(range.start)..to_usize(range.end)))
         });
         let answer = slices.collect();
         Box::pin(async move { answer })

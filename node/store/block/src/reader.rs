@@ -6,6 +6,8 @@
 //!
 //! All returned data was CRC-checked when it was decoded. Nothing is cached beyond the life of a [`RowGroup`].
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod assemble;
 mod attribute;
 mod former;
@@ -21,6 +23,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use counts::TenantRules;
+use model::casts::{to_u32, to_usize};
 use model::column::{Column, Dict, OwnedValues, Seconds};
 use model::{TenantId, TraceId, Value};
 
@@ -321,7 +324,7 @@ impl RowGroup {
             Source::Local(file) => ChunkBytes::InFile(&**file, self.index.fences()[self.group].offset + start),
             Source::Fetched(parts) => {
                 let (at, bytes) = parts[..parts.partition_point(|(at, _)| *at <= start)].last()?;
-                ChunkBytes::Fetched(bytes.get((start - at) as usize..)?.get(..range.len())?)
+                ChunkBytes::Fetched(bytes.get(to_usize(start - at)..)?.get(..range.len())?)
             }
         })
     }
@@ -391,7 +394,7 @@ impl RowGroup {
             bytes,
             form: schema.form(column),
             optional: schema.is_optional(column),
-            rows: self.len() as u32,
+            rows: to_u32(self.len()),
         };
         read(&chunk).map_err(|bad| self.corrupt(column, bad.at, bad.what))
     }
@@ -472,7 +475,7 @@ impl RowGroup {
     pub fn field(&self, field: Field) -> Result<Column> {
         match field {
             Field::Start => {
-                let starts = self.starts(&(0..self.len() as u32))?;
+                let starts = self.starts(&(0..to_u32(self.len())))?;
                 let values = starts.into_iter().map(u64::cast_signed).collect();
                 Ok(Column {
                     rows: None,
@@ -512,7 +515,7 @@ impl RowGroup {
 
     /// The index of each row's trace, and the ascending trace ids that these indexes refer to.
     pub fn traces(&self) -> Result<(Vec<u32>, Vec<TraceId>)> {
-        self.traces_in(&(0..self.len() as u32))
+        self.traces_in(&(0..to_u32(self.len())))
     }
 
     fn traces_in(&self, rows: &Range<u32>) -> Result<(Vec<u32>, Vec<TraceId>)> {
@@ -543,6 +546,10 @@ impl RowGroup {
     }
 
     /// [`RowGroup::start_seconds`], perhaps only of some ascending rows.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the column has 32 bits, which the decoder has extended"
+    )]
     pub fn start_seconds_of(&self, rows: Option<&[u32]>) -> Result<Option<Seconds>> {
         if !self.index.seconds_are_rounded_up() {
             return Ok(None);
@@ -566,7 +573,7 @@ impl RowGroup {
 
     /// Per row: the number of descendants, and the distance back to the parent (0 for roots and orphans).
     pub fn structure(&self) -> Result<(Vec<u32>, Vec<u32>)> {
-        let rows = 0..self.len() as u32;
+        let rows = 0..to_u32(self.len());
         Ok((
             self.numbers32(Field::Descendants, &rows)?,
             self.numbers32(Field::ParentDistance, &rows)?,
@@ -628,9 +635,9 @@ impl RowGroup {
         let Ok(ordinal) = ids.binary_search(trace) else {
             return Ok(None);
         };
-        let ordinal = ordinal as u32;
-        let start = ordinals.partition_point(|o| *o < ordinal) as u32;
-        let end = ordinals.partition_point(|o| *o <= ordinal) as u32;
+        let ordinal = to_u32(ordinal);
+        let start = to_u32(ordinals.partition_point(|o| *o < ordinal));
+        let end = to_u32(ordinals.partition_point(|o| *o <= ordinal));
         Ok((start < end).then_some(start..end))
     }
 }

@@ -7,6 +7,11 @@
 //! The decoders return `None` for malformed bytes; they never read outside the slice and never produce more values than
 //! requested.
 
+#![expect(
+    clippy::cast_possible_truncation,
+    reason = "packing takes the low bits of words, and widths are at most 32 bits"
+)]
+
 use model::ByteReader;
 use model::proto::write_varint;
 

@@ -13,6 +13,8 @@
 //! million indexed traces, forty bits give a false positive for one absent trace in fifteen thousand, which costs one
 //! unnecessary row group read.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod repeats;
 mod sources;
 mod writer;
@@ -21,6 +23,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::casts::to_usize;
 use model::{ByteReader, TenantId, TraceId};
 use twox_hash::XxHash3_64;
 
@@ -159,7 +162,7 @@ fn read_entry(c: &mut ByteReader<'_>) -> Option<(u64, Place)> {
 /// Parses the bytes from the directory's start at `offset` to the end of the index.
 pub fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
     let corrupt = |at: usize, what| Error::corrupt(object, offset + at as u64, what);
-    let start = bytes.len().saturating_sub(TRAILER_BYTES as usize);
+    let start = bytes.len().saturating_sub(to_usize(TRAILER_BYTES));
     let (packed, trailer) = bytes.split_at(start);
     let mut c = ByteReader::new(trailer);
     let mut fields = || Some((c.u64()?, c.u32()?, c.u32()?, c.u32()?, c.u16()?, c.u16()?, c.take(4)?));

@@ -9,6 +9,8 @@
 //!
 //! Invariant: no false negatives. Among ten billion spans, one absent word in fifteen costs a row group's read.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 pub mod collect;
 pub mod page;
 mod writer;
@@ -17,6 +19,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::casts::to_usize;
 use model::words::Word;
 use model::{BlockId, ByteReader, TenantId};
 
@@ -155,7 +158,7 @@ impl WordIndex {
         let place = |posting: Posting| {
             let slot = posting % SLOTS_MAX;
             let number = first_slots.partition_point(|first| *first <= slot) - 1;
-            let groups = match (slot - first_slots[number]) as usize {
+            let groups = match to_usize(slot - first_slots[number]) {
                 0 => 0..blocks[number].row_groups as usize,
                 after => after - 1..after,
             };
@@ -198,7 +201,7 @@ pub(crate) fn read_directory(bytes: &[u8]) -> Option<Directory> {
         return None;
     }
     let (mut blocks, mut first_slots, mut pages) = (Vec::new(), vec![0], Vec::<Page>::new());
-    for _ in 0..c.count(SLOTS_MAX as usize)? {
+    for _ in 0..c.count(to_usize(SLOTS_MAX))? {
         let block = CoveredBlock {
             id: BlockId(u128::from_le_bytes(c.array()?)),
             object: BlockId(u128::from_le_bytes(c.array()?)),

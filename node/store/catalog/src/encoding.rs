@@ -7,6 +7,8 @@
 //! Records are prost messages ([`schema`]). Lists of records are walked one at a time, so a large catalog is never held twice, and
 //! damaged bytes allocate no list of unchecked records.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::sync::Arc;
 
 use model::proto::{write_bytes, write_varint_field};
@@ -477,6 +479,7 @@ fn of_pairs(pairs: &[(u64, u64)]) -> Vec<u8> {
     numbers.flat_map(|number| number.to_le_bytes()).collect()
 }
 
+#[expect(clippy::cast_possible_truncation, reason = "the two halves are stored separately")]
 fn get_pairs(bytes: &[u8], name: &'static str) -> Result<Vec<(u64, u64)>> {
     let pair = |bytes: &[u8; 16]| {
         let bits = u128::from_le_bytes(*bytes);

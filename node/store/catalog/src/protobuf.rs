@@ -1,5 +1,7 @@
 //! Reads and writes prost messages as the records of a [`model::versioned`] message, for the catalog and the ring around it.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use model::proto::write_bytes;
 use model::versioned::{DecodeError, each_field};
 use prost::Message;

@@ -1,5 +1,7 @@
 //! The record types of the log's public API.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::fmt;
 
 use bytes::Bytes;

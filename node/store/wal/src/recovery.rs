@@ -12,6 +12,8 @@
 //! After a failed sync the page cache may show bytes that never reached the disk. Data above the mark is therefore
 //! rewritten and synced before the log accepts new records.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -555,7 +557,9 @@ fn rewrite(file: &dyn VfsFile, from: u32, to: u32) -> io::Result<()> {
     let mut at = u64::from(from);
     let mut piece = vec![0; 1 << 20];
     while at < u64::from(to) {
-        let want = piece.len().min((u64::from(to) - at) as usize);
+        let want = piece
+            .len()
+            .min(usize::try_from(u64::from(to) - at).unwrap_or(usize::MAX));
         let filled = file.read_at(&mut piece[..want], at)?;
         if filled == 0 {
             break;

@@ -4,6 +4,8 @@
 //! whose next record has the expected number lost nothing. Any other group, including one that never writes again,
 //! counts as having lost records; so does one whose newest vote or purge mark is corrupt.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -12,6 +14,7 @@ use crate::format::{FLAG_ALL, FLAG_MOVED, Kind, Position};
 use crate::group::{Group, Slot, StateRecord};
 use crate::record::{GroupKey, PurgeMark};
 use crate::scan::ScannedRecord;
+use crate::scan::to_u32;
 
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
@@ -104,7 +107,7 @@ impl Replay {
             Kind::LostPromise => {
                 let hole = Position {
                     segment: header.term,
-                    offset: header.index as u32,
+                    offset: to_u32(header.index),
                 };
                 group.lost = Some((hole, at));
             }

@@ -3,6 +3,8 @@
 //! Reads headers and the payloads of state records; entry payloads are skipped. [`crate::recovery`] interprets the
 //! holes.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::io;
 
 use bytes::Bytes;
@@ -28,7 +30,7 @@ pub(crate) struct ScannedRecord {
 
 impl ScannedRecord {
     pub(crate) fn end(&self) -> u32 {
-        self.offset + self.header.size() as u32
+        self.offset + to_u32(self.header.size())
     }
 }
 
@@ -78,7 +80,7 @@ impl Scanner<'_> {
                 at = record.end();
                 found.push(SegmentItem::Record(record));
             } else {
-                let next = self.search(at + RECORD_ALIGN as u32)?;
+                let next = self.search(at + to_u32(RECORD_ALIGN))?;
                 found.push(SegmentItem::Hole { from: at, to: next });
                 at = next;
             }
@@ -90,8 +92,8 @@ impl Scanner<'_> {
     pub(crate) fn next_after(&self, at: u32) -> io::Result<u32> {
         match self.header_at(at)? {
             // Only its payload is bad.
-            Some(header) => Ok(at + header.size() as u32),
-            None => self.search(at + RECORD_ALIGN as u32),
+            Some(header) => Ok(at + to_u32(header.size())),
+            None => self.search(at + to_u32(RECORD_ALIGN)),
         }
     }
 
@@ -100,7 +102,7 @@ impl Scanner<'_> {
         let Some(header) = self.header_at(at)? else {
             return Ok(None);
         };
-        Ok(self.payload(&header, at)?.map(|_| at + header.size() as u32))
+        Ok(self.payload(&header, at)?.map(|_| at + to_u32(header.size())))
     }
 
     fn header_at(&self, at: u32) -> io::Result<Option<RecordHeader>> {
@@ -129,7 +131,7 @@ impl Scanner<'_> {
             }
             let steps = (bytes.len() - RECORD_HEADER_BYTES) / RECORD_ALIGN + 1;
             for step in 0..steps {
-                let place = at + (step * RECORD_ALIGN) as u32;
+                let place = at + to_u32(step * RECORD_ALIGN);
                 let Some(rest) = bytes.get(step * RECORD_ALIGN..) else {
                     break;
                 };
@@ -137,7 +139,7 @@ impl Scanner<'_> {
                     return Ok(place);
                 }
             }
-            at += (steps * RECORD_ALIGN) as u32;
+            at += to_u32(steps * RECORD_ALIGN);
         }
         Ok(self.until)
     }
@@ -173,4 +175,9 @@ impl Window {
         }
         Ok(self.bytes.get((at - self.start) as usize..).unwrap_or_default())
     }
+}
+
+/// An offset that is too large lies beyond the end of every segment.
+pub(crate) fn to_u32(bytes: impl TryInto<u32>) -> u32 {
+    bytes.try_into().unwrap_or(u32::MAX)
 }

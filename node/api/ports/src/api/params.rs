@@ -8,6 +8,8 @@
 //! - a search without `start` and `end` covers live spans and the last [`QuerySettings::recent_window`];
 //! - a repeated parameter, an invalid percent escape or a NUL is rejected.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 mod compare;
 mod counts;
 mod ignored;

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use model::SpanId;
+use model::casts::to_u32;
 use query::field::Field;
 use query::metrics::attributes::{AttributeCounts, Counts};
 use query::metrics::distinct::DistinctValues;
@@ -158,7 +159,7 @@ pub(super) fn write(partial: MetricsPartial, out: &mut Writer) {
         let pipeline = Pipeline {
             cut: leg.cut.map(|key| Values::of(&key.0)),
             exemplar_hashes: leg.chosen.hashes.into_iter().collect(),
-            exemplar_hashes_max: leg.chosen.most as u32,
+            exemplar_hashes_max: to_u32(leg.chosen.most),
         };
         out.message(Kind::Pipeline, &pipeline);
         for (key, timeline) in leg.groups {

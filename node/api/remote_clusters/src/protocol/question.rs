@@ -2,6 +2,7 @@
 
 use counts::{Breakdown, ExactSteps, MINUTE_NANOS, ScanPolicy};
 use model::TraceId;
+use model::casts::to_u32;
 use query::Levels;
 use query::answer::Place;
 use query::metrics::Intervals;
@@ -32,7 +33,7 @@ pub(crate) const UNIX_NANOS_MAX: u64 = i64::MAX as u64;
 
 /// The number of a value on the route.
 pub(crate) fn number_of<T: PartialEq>(all: &[T], value: &T) -> u32 {
-    all.iter().take_while(|known| *known != value).count() as u32
+    to_u32(all.iter().take_while(|known| *known != value).count())
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

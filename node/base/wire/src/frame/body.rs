@@ -9,6 +9,7 @@
 use std::borrow::Cow;
 
 use model::ByteReader;
+use model::casts::to_u32;
 use model::proto::{write_sized, write_varint};
 
 use crate::error::{Error, FrameReason};
@@ -63,11 +64,11 @@ impl<'a> Contents<'a> {
     }
 
     pub fn resource_count(&self) -> u32 {
-        self.resources.len() as u32
+        to_u32(self.resources.len())
     }
 
     pub fn scope_count(&self) -> u32 {
-        self.scopes.len() as u32
+        to_u32(self.scopes.len())
     }
 
     /// Spans in the body.
@@ -211,7 +212,7 @@ impl<'a> SharedTable<'a> {
 
     /// Adds a blob and returns its index. `message` is `None` when absent.
     pub(crate) fn push(&mut self, message: Option<Cow<'a, [u8]>>, schema_url: Cow<'a, [u8]>) -> u32 {
-        let index = self.blobs.len() as u32;
+        let index = to_u32(self.blobs.len());
         self.blobs.push(SharedBlob { message, schema_url });
         self.used.push((0, 0));
         index
@@ -286,7 +287,7 @@ fn mark_used(table: &mut SharedTable<'_>, index: u32, sub_batch: u32, order: &mu
         return;
     };
     if used.0 != sub_batch {
-        *used = (sub_batch, order.len() as u32);
+        *used = (sub_batch, to_u32(order.len()));
         order.push(index);
     }
 }

@@ -5,6 +5,7 @@ use std::io::Read;
 
 use bytes::Bytes;
 use model::ByteReader;
+use model::casts::to_u32;
 use zstd::bulk::Compressor;
 
 use super::header::read_tag;
@@ -71,7 +72,7 @@ impl EntryBuilder {
                 frame.extend_from_slice(&link.to_le_bytes());
             }
         }
-        frame.extend_from_slice(&(self.sub_batches.len() as u32).to_le_bytes());
+        frame.extend_from_slice(&to_u32(self.sub_batches.len()).to_le_bytes());
         self.headers().for_each(|header| header.write(&mut frame));
         frame
     }

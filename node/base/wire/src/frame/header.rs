@@ -34,7 +34,7 @@ impl SubBatchHeader {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         let tenant = self.tenant.as_str().as_bytes();
         // A tenant name has at most 150 bytes: `TenantId` checked it.
-        out.push(tenant.len() as u8);
+        out.push(u8::try_from(tenant.len()).unwrap_or(u8::MAX));
         out.extend_from_slice(tenant);
         out.extend_from_slice(&self.hash.0.to_le_bytes());
         out.extend_from_slice(&self.span_count.to_le_bytes());

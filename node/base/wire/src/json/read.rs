@@ -217,6 +217,7 @@ impl<'t> Reader<'t> {
     }
 
     /// Writes the field; zero is left out unless `keep_zero`.
+    #[expect(clippy::cast_possible_truncation, reason = "the value was read as 32 bits")]
     fn value(&mut self, field: &'static Field, keep_zero: bool) -> Result<(), JsonReason> {
         let number = field.number;
         let bits = match field.kind {
@@ -397,6 +398,7 @@ fn scaled(number: &str) -> Scaled {
     }
 }
 
+#[expect(clippy::cast_possible_truncation, reason = "two hexadecimal digits are one byte")]
 fn unhex(text: &[u8]) -> Option<Vec<u8>> {
     if !text.len().is_multiple_of(2) {
         return None;

@@ -200,6 +200,10 @@ impl Writer<'_> {
         Ok(())
     }
 
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "protobuf takes the low bits of a varint for a 32-bit field"
+    )]
     fn value(&mut self, kind: Kind, entry: Entry<'_>, depth: usize) -> Result<(), Malformed> {
         match kind {
             Kind::Message(message) => return self.message(message, entry.bytes()?, depth),
@@ -255,6 +259,7 @@ impl Writer<'_> {
         self.out.push(b'"');
     }
 
+    #[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
     fn double(&mut self, value: f64) {
         if value.is_nan() {
             self.out.extend_from_slice(b"\"NaN\"");
@@ -322,6 +327,10 @@ fn for_each_occurrence<'b>(
     Ok(())
 }
 
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "protobuf takes the low bits of a varint for a 32-bit field"
+)]
 fn is_zero(kind: Kind, entry: Entry<'_>) -> Result<bool, Malformed> {
     Ok(match kind {
         Kind::Message(_) => false,

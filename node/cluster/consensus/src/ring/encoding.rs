@@ -4,6 +4,8 @@
 //! equal bytes. An unknown *command* is an error, because a member that skipped it would diverge from the others; the
 //! feature level keeps such commands from being proposed too early.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -60,6 +60,7 @@ struct Micros(serde_json::Number);
 
 impl Micros {
     /// `None` if out of range: Jaeger writes a negative duration as a huge unsigned number.
+    #[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
     fn nanos(&self) -> Option<u64> {
         let rounded = || self.0.as_f64().map(|micros| micros.round() as u64);
         self.0.as_u64().or_else(rounded)?.checked_mul(1_000)

@@ -1,5 +1,6 @@
 //! Decodes `jaeger.api_v2`: the message of `CollectorService/PostSpans`.
 
+use model::casts::to_usize;
 use model::proto::Fields;
 
 use super::{Batch, Log, Process, Reference, Span};
@@ -28,6 +29,10 @@ fn read_process(message: &[u8], batch: &mut Batch) -> Result<ResourceId> {
     process.resource(&mut batch.builder)
 }
 
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "protobuf takes the low bits of a varint for a 32-bit field"
+)]
 fn push_span(message: &[u8], mut resource: ResourceId, batch: &mut Batch) -> Result<()> {
     batch.items = ItemCount::default();
     let (mut span, mut fields) = (Span::default(), Fields::new(message));
@@ -86,7 +91,7 @@ fn read_tag(message: &[u8]) -> Result<Option<Attribute<'_>>> {
     while let Some(field) = fields.next_field()? {
         match field.number {
             1 => key = field.bytes()?,
-            2 => value_type = field.varint()? as usize,
+            2 => value_type = to_usize(field.varint()?),
             3 => values[0] = Value::Text(field.bytes()?),
             4 => values[1] = Value::Bool(field.varint()? != 0),
             5 => values[2] = Value::Int(field.varint()?.cast_signed()),

@@ -133,6 +133,7 @@ impl Strategies {
     }
 
     /// The response to `GET /sampling?service=`.
+    #[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
     pub fn to_json(&self, service: &str) -> String {
         let resolved = self.resolve(service);
         let mut json = match resolved.sampler {
@@ -159,6 +160,7 @@ impl Strategies {
     }
 
     /// Responds to `SamplingStrategyParameters` with a `SamplingStrategyResponse`.
+    #[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
     pub fn to_protobuf(&self, request: &[u8]) -> Result<Vec<u8>> {
         let resolved = self.resolve(&service_in(request)?);
         let probabilistic = |out: &mut Vec<u8>, rate: f64| {

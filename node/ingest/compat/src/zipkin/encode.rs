@@ -126,6 +126,7 @@ type SpansById<'a> = HashMap<&'a [u8], &'a StoredSpan<'a>>;
 
 /// A lookup by id gives a server span that shares its client's id a derived one (`model::tree`), whereas Lens needs the ids as
 /// sent. Finds such server spans by deriving the id again, and maps their derived id to the client's span.
+#[expect(clippy::cast_possible_truncation, reason = "the row is one of a pair")]
 fn clients_of_shared_spans<'a>(spans: &'a [StoredSpan<'a>]) -> SpansById<'a> {
     let of_kind = |kind| spans.iter().filter(move |candidate| candidate.kind() == kind);
     let clients: SpansById<'a> = of_kind(SpanKind::Client)

@@ -230,6 +230,7 @@ impl Visitor<'_> for Unescaped {
 struct Number(u64);
 
 impl<'de> Deserialize<'de> for Number {
+    #[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let number = match Scalar::deserialize(deserializer)?.as_str() {
             "" => Ok(0),

@@ -128,7 +128,11 @@ impl RowGroupReader {
         };
         let values = leaf.read(group.rows).with_context(|| path.clone())?;
         let children = leaf
-            .offsets(parent, group.depth as i16, leaf.element_level(&group)?)
+            .offsets(
+                parent,
+                i16::try_from(group.depth).unwrap_or(i16::MAX),
+                leaf.element_level(&group)?,
+            )
             .with_context(|| path.clone())?;
         group.elements = children.0[parent.elements];
         let offsets = leaf.offsets(&group, i16::MAX, leaf.value_level).context(path)?;
@@ -168,7 +172,7 @@ impl Leaf {
         let (mut offsets, mut count) = (Vec::with_capacity(group.elements + 1), 0);
         for (&definition, &repetition) in self.definitions.iter().zip(&self.repetitions) {
             ensure!(definition <= self.value_level, "invalid definition level");
-            if repetition <= group.depth as i16 && definition >= element_level {
+            if repetition <= i16::try_from(group.depth).unwrap_or(i16::MAX) && definition >= element_level {
                 offsets.push(count);
             }
             count += usize::from(repetition <= repetition_max && definition >= definition_min);

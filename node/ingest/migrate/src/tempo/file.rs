@@ -11,6 +11,7 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use super::columns::{RowGroupReader, chunk_range};
 use super::meta::BlockMeta;
 use super::otlp::Batch;
+use model::casts::to_usize;
 
 /// The end of a Parquet file: the footer's length and the magic number.
 pub(super) const TAIL_BYTES: u64 = 8;
@@ -86,7 +87,7 @@ impl Footer {
 
 /// The traces of a file that is in memory, each an OTLP `TracesData`.
 pub fn read_file(file: &Bytes, meta: &BlockMeta) -> Result<Vec<Vec<u8>>> {
-    let slice = |range: Range<u64>| file.slice(range.start as usize..range.end as usize);
+    let slice = |range: Range<u64>| file.slice(to_usize(range.start)..to_usize(range.end));
     let size = file.len() as u64;
     let footer = Footer::decode(&slice(Footer::locate(file, size)?), size)?;
     let mut traces = Vec::new();

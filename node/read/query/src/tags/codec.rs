@@ -2,6 +2,8 @@
 //!
 //! A collection's limit is not sent: the receiver merges the entries into a collection with its own.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

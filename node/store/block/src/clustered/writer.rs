@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 
 use hashbrown::HashMap;
+use model::casts::to_u32;
 use model::otlp::{attributes, span_field};
 use model::proto::{write_sized, write_varint};
 use zstd::bulk::Compressor;
@@ -56,9 +57,9 @@ pub(crate) fn cluster(overflow: SparseView<'_>, zstd: &mut Compressor<'_>) -> io
         }
         out.add_stripe(stripe.map(|at| overflow.text.get(at)), &mut directory, zstd)?;
     }
-    directory.extend((directory.len() as u32).to_le_bytes());
+    directory.extend(to_u32(directory.len()).to_le_bytes());
     out.page.extend(zstd::zstd_safe::MAGIC_SKIPPABLE_START.to_le_bytes());
-    out.page.extend((directory.len() as u32).to_le_bytes());
+    out.page.extend(to_u32(directory.len()).to_le_bytes());
     out.page.extend(directory);
 
     // The ids cost more than clustering saves if all rows have the same keys, or if values repeat only within their trace.
@@ -72,7 +73,7 @@ pub(crate) fn cluster(overflow: SparseView<'_>, zstd: &mut Compressor<'_>) -> io
 }
 
 fn write_plain(value: &[u8], out: &mut Vec<u8>) {
-    out.extend_from_slice(&(value.len() as u32).to_le_bytes());
+    out.extend_from_slice(&to_u32(value.len()).to_le_bytes());
     out.extend_from_slice(value);
 }
 
@@ -104,7 +105,7 @@ impl Clustered {
                 order.push(sort_key(&hashes[first..]) << NUMBER_BITS | number as u64);
                 entries.push((fields, first..hashes.len()));
             }
-            self.ids.push(number as u32);
+            self.ids.push(to_u32(number));
         }
         order.sort_unstable();
         let mut order = order

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use model::ByteReader;
+use model::casts::to_u32;
 
 use super::BlockIndex;
 use crate::format::TRACE_ROWS_MAX;
@@ -14,13 +15,13 @@ impl BlockIndex {
         let lengths = self.fences.iter().map(|_| c.varint32()).collect::<Option<Vec<_>>>()?;
         let mut at = bytes.len() - c.len();
         let directory = self.schema.len() * 8;
-        self.chunk_starts.push(at as u32);
+        self.chunk_starts.push(to_u32(at));
         for length in lengths {
             at += length as usize;
             if at > bytes.len() || (length as usize) < directory {
                 return None;
             }
-            self.chunk_starts.push(at as u32);
+            self.chunk_starts.push(to_u32(at));
         }
         self.chunks = bytes;
         (at == self.chunks.len()).then_some(())

@@ -3,6 +3,7 @@
 //! [`super::BlockIndex`] decodes it; [`crate::format`] shows the layout.
 
 use model::TenantId;
+use model::casts::to_u32;
 use model::proto::{write_sized, write_varint};
 
 use super::{AttributeSummary, Contents, Fence, Totals};
@@ -204,7 +205,7 @@ fn compressed(plain: &[u8]) -> Result<Vec<u8>> {
 /// Appends lengths or offsets within a section, all of which fit into 32 bits.
 fn put_u32s<const N: usize>(out: &mut Vec<u8>, numbers: [usize; N]) {
     for number in numbers {
-        out.extend_from_slice(&(number as u32).to_le_bytes());
+        out.extend_from_slice(&to_u32(number).to_le_bytes());
     }
 }
 
@@ -223,10 +224,10 @@ pub(crate) fn put_list(out: &mut Vec<u8>, values: &[&[u8]]) {
 pub(crate) fn put_chunks(metas: &[ChunkMeta], out: &mut Vec<u8>) {
     let (mut bytes_end, mut lists) = (0u32, Vec::new());
     for meta in metas {
-        bytes_end += meta.len() as u32;
+        bytes_end += to_u32(meta.len());
         put_chunk(meta, &mut lists);
         out.extend_from_slice(&bytes_end.to_le_bytes());
-        out.extend_from_slice(&(lists.len() as u32).to_le_bytes());
+        out.extend_from_slice(&to_u32(lists.len()).to_le_bytes());
     }
     out.extend_from_slice(&lists);
 }

@@ -5,6 +5,7 @@
 //!
 //! Invariant: every entry was decoded once when the section was opened, so decoding it again does not fail.
 
+use model::casts::to_u32;
 use model::{ByteReader, ValueType};
 
 use super::{AttributeSummary, read_list, read_value_type};
@@ -103,7 +104,7 @@ impl StoredStats {
         let count = c.count(CATALOGUE_KEYS_MAX)?;
         let bytes = c.rest();
         let (mut starts, mut by_key) = (Vec::with_capacity(count), Vec::with_capacity(count));
-        for number in 0..count as u32 {
+        for number in 0..to_u32(count) {
             starts.push(u32::try_from(bytes.len() - c.len()).ok()?);
             let head = Head::read(c)?;
             by_key.push((head.order(), number));
@@ -159,7 +160,7 @@ impl StoredStats {
 
     /// All entries, in the order of their numbers.
     pub(super) fn summaries(&self) -> impl Iterator<Item = AttributeSummary> {
-        (0..self.starts.len() as u32).filter_map(|number| self.summary(number))
+        (0..to_u32(self.starts.len())).filter_map(|number| self.summary(number))
     }
 
     /// The keys, ascending. A key with values of several types appears once per type.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use model::ValueType;
+use model::casts::to_u32;
 use model::table::LlmMessages;
 
 use super::RowGroup;
@@ -14,7 +15,7 @@ use crate::schema::Field;
 impl RowGroup {
     /// All spans of the row group. Needs every column.
     pub fn all_spans(&self) -> Result<SpanRows> {
-        self.spans(0..self.len() as u32)
+        self.spans(0..to_u32(self.len()))
     }
 
     /// The spans in `rows`, which must cover whole traces, as [`RowGroup::trace_rows`] returns them. Decodes only the
@@ -41,8 +42,15 @@ impl RowGroup {
                 .values
                 .into_numbers()
                 .ok_or_else(|| self.corrupt_field(field, "counts"))?;
+            #[expect(
+                clippy::cast_possible_truncation,
+                reason = "the column has 32 bits, which the decoder has extended"
+            )]
             let counts = numbers.into_iter().map(|n| n as u32).collect();
-            Ok((decoded.rows.unwrap_or_else(|| (0..rows.len() as u32).collect()), counts))
+            Ok((
+                decoded.rows.unwrap_or_else(|| (0..to_u32(rows.len())).collect()),
+                counts,
+            ))
         };
         let owners = self.index.owners().clone();
         let (resource, scope) = (
@@ -131,7 +139,7 @@ impl RowGroup {
                 ids,
                 dictionary: Dictionary::Text(text),
             } => (ids, text),
-            PlainValues::Text(text) => ((0..text.view().len() as u32).collect(), text),
+            PlainValues::Text(text) => ((0..to_u32(text.view().len())).collect(), text),
             _ => return Err(self.corrupt_field(Field::Name, "names")),
         };
         if ids.len() != rows.len() {
@@ -151,7 +159,7 @@ impl RowGroup {
             let decoded = materialize(self.decode_rows(column, rows)?, def.attribute.value_type);
             let decoded = decoded.ok_or_else(|| self.corrupt(column, 0, "attribute"))?;
             let mut column = decoded.into_column(self.index.schema().form(column));
-            let listed = column.rows.take().unwrap_or_else(|| (0..rows.len() as u32).collect());
+            let listed = column.rows.take().unwrap_or_else(|| (0..to_u32(rows.len())).collect());
             if !listed.is_empty() {
                 column.rows = Some(listed);
                 attributes.push(Attribute {

@@ -4,6 +4,7 @@ use std::sync::{Arc, PoisonError};
 
 use hashbrown::HashSet;
 use memchr::memmem::Finder;
+use model::casts::to_u32;
 use model::column::{Column, Dict, OwnedValues};
 use model::{Scope, Value, ValueRef, ValueType};
 
@@ -150,10 +151,10 @@ impl RowGroup {
         let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
         let ids = match rows {
             Some(rows) => self.numbers_at(field, rows)?.into_iter().map(narrow).collect(),
-            None => self.numbers32(field, &(0..self.len() as u32))?,
+            None => self.numbers32(field, &(0..to_u32(self.len())))?,
         };
         // A loop without early exit, so that it is vectorized.
-        if ids.iter().fold(false, |bad, id| bad | (*id >= owners as u32)) {
+        if ids.iter().fold(false, |bad, id| bad | (*id >= to_u32(owners))) {
             return Err(self.corrupt_field(field, "resource id"));
         }
         Ok(ids)

@@ -10,6 +10,7 @@ use hashbrown::HashSet;
 use super::RowGroup;
 use crate::error::Result;
 use crate::schema::Field;
+use model::casts::to_u32;
 
 const SERVER: u64 = 2;
 const CLIENT: u64 = 3;
@@ -22,7 +23,7 @@ impl RowGroup {
         if self.index.servers_stand_below_clients() {
             return Ok(false);
         }
-        let kinds = self.numbers(Field::Kind, &(0..self.len() as u32))?;
+        let kinds = self.numbers(Field::Kind, &(0..to_u32(self.len())))?;
         if traces.len() != kinds.len() || descendants.len() != kinds.len() || distances.len() != kinds.len() {
             return Err(self.corrupt_field(Field::Kind, "numbers"));
         }
@@ -30,7 +31,7 @@ impl RowGroup {
         let stored_parents = stored_parents.view();
         let parent_id = |row: usize| match (stored_parents.rows, stored_parents.values) {
             (model::Rows::Sparse(rows), model::Values::Fixed8(ids)) => {
-                let at = rows.binary_search(&(row as u32)).ok();
+                let at = rows.binary_search(&to_u32(row)).ok();
                 at.and_then(|at| ids.get(at)).copied().unwrap_or_default()
             }
             (model::Rows::All, model::Values::Fixed8(ids)) => ids.get(row).copied().unwrap_or_default(),
@@ -66,7 +67,7 @@ impl RowGroup {
 
     /// Whether a client and a server span of one trace do share their id. Needs [`Field::Kind`] and [`Field::SpanId`].
     pub fn shares_ids(&self, traces: &[u32]) -> Result<bool> {
-        let rows = 0..self.len() as u32;
+        let rows = 0..to_u32(self.len());
         let (kinds, ids) = (self.numbers(Field::Kind, &rows)?, self.span_ids(&rows)?);
         let spans = || traces.iter().zip(&ids).zip(&kinds);
         let servers: HashSet<(u32, [u8; 8])> = spans()
@@ -79,7 +80,7 @@ impl RowGroup {
     /// The parent id of every span, zero if it has none. Needs [`Field::SpanId`], [`Field::ParentDistance`] and
     /// [`Field::ParentSpanId`].
     pub fn parent_ids(&self) -> Result<Vec<[u8; 8]>> {
-        let rows = 0..self.len() as u32;
+        let rows = 0..to_u32(self.len());
         let ids = self.span_ids(&rows)?;
         self.parents(&rows, &ids)
     }

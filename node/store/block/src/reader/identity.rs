@@ -1,5 +1,6 @@
 //! Reads the columns that say which span a row belongs to ([`model::parts`]), without decoding whole rows.
 
+use model::casts::to_u32;
 use model::column::{Column, DictView, Rows, Values};
 use model::parts::{ADDRESS_KEY, Completion, Member};
 use model::{Scope, TraceId, Value};
@@ -88,6 +89,7 @@ impl RowGroup {
     }
 
     /// [`RowGroup::visit_members`], with each row's `Resource` message.
+    #[expect(clippy::cast_possible_truncation, reason = "a kind is stored from one byte")]
     pub fn visit_members_with_resources(
         &self,
         is_wanted: impl Fn(&TraceId) -> bool,
@@ -95,7 +97,7 @@ impl RowGroup {
     ) -> Result<()> {
         let (ordinals, traces) = self.traces()?;
         let wanted: Vec<bool> = traces.iter().map(is_wanted).collect();
-        let rows = Vec::from_iter((0..ordinals.len() as u32).filter(|row| wanted[ordinals[*row as usize] as usize]));
+        let rows = Vec::from_iter((0..to_u32(ordinals.len())).filter(|row| wanted[ordinals[*row as usize] as usize]));
         if rows.is_empty() {
             return Ok(());
         }

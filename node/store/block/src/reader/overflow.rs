@@ -5,6 +5,7 @@ use std::sync::PoisonError;
 use hashbrown::hash_map::EntryRef;
 use hashbrown::{HashMap, HashSet};
 use memchr::memmem::Finder;
+use model::casts::to_u32;
 use model::column::Column;
 use model::otlp::span_field::ATTRIBUTES;
 use model::proto::Malformed;
@@ -80,7 +81,7 @@ impl RowGroup {
 
     /// Visits at least the rows whose overflow contains `needle`, which must be a key if the overflow is clustered.
     fn each_row_with(&self, needle: &[u8], mut visit: impl FnMut(u32, &[u8]) -> Result<(), Malformed>) -> Result<()> {
-        let rows = 0..self.len() as u32;
+        let rows = 0..to_u32(self.len());
         if self.is_streamed(Field::Overflow) {
             return self.each_row(Field::Overflow, &rows, visit);
         }
@@ -107,7 +108,7 @@ impl RowGroup {
         is_wanted: impl Fn(&[u8]) -> bool,
     ) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
         let mut found: HashMap<Vec<u8>, Vec<(ValueType, Builder)>> = HashMap::new();
-        self.each_row(Field::Overflow, &(0..self.len() as u32), |row, fields| {
+        self.each_row(Field::Overflow, &(0..to_u32(self.len())), |row, fields| {
             let mut walk = model::proto::Fields::new(fields);
             while let Some(entry) = walk.next_field()? {
                 let pair = model::otlp::read_key_value(entry.bytes()?)?;
@@ -132,7 +133,7 @@ impl RowGroup {
             return self.chunk(field.ordinal(), |chunk| chunk.clustered_rows(rows, None, &mut open));
         }
         let decoded = self.decode_rows(field.ordinal(), rows)?;
-        let listed = decoded.rows.unwrap_or_else(|| (0..rows.len() as u32).collect());
+        let listed = decoded.rows.unwrap_or_else(|| (0..to_u32(rows.len())).collect());
         let text = match decoded.values {
             PlainValues::Text(text) => text,
             PlainValues::Ids {

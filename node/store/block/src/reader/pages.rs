@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use model::TraceId;
+use model::casts::to_usize;
 use model::column::OwnedValues;
 
 use super::{Block, RowGroup, Source};
@@ -66,7 +67,7 @@ impl Block {
                 ranges.extend(is_wanted.then(|| at..at + u64::from(page.len())));
                 at += u64::from(page.len());
             }
-            columns.push((u64::from(start), meta.len() as usize, before..ranges.len()));
+            columns.push((u64::from(start), to_usize(meta.len()), before..ranges.len()));
         }
         Ok(WantedPages { columns, ranges })
     }
@@ -78,7 +79,7 @@ impl Block {
         let parts = wanted.columns.iter().map(|(start, length, own)| {
             let mut column = vec![0; *length];
             for (range, page) in wanted.ranges.iter().zip(&pages).take(own.end).skip(own.start) {
-                column[(range.start - base - start) as usize..][..page.len()].copy_from_slice(page);
+                column[to_usize(range.start - base - start)..][..page.len()].copy_from_slice(page);
             }
             (*start, Bytes::from(column))
         });

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 use model::TraceId;
+use model::casts::to_u32;
 use model::proto::Fields;
 
 use super::RowGroup;
@@ -298,7 +299,7 @@ impl RowGroup {
                 }
                 Some(field @ (Field::Overflow | Field::Events)) if self.is_streamed(*field) => {
                     let mut probes = Probes::new(SpanPart::Field(*field));
-                    self.each_row(*field, &(0..self.len() as u32), |row, fields| {
+                    self.each_row(*field, &(0..to_u32(self.len())), |row, fields| {
                         probes.push_value(ledger.of_row[row as usize], fields);
                         Ok(())
                     })?;
@@ -328,7 +329,7 @@ impl RowGroup {
 
     /// Groups the rows by service and span name.
     fn ledger(&self, hidden: &[TraceId]) -> Result<Ledger> {
-        let all = 0..self.len() as u32;
+        let all = 0..to_u32(self.len());
         let (name_of_row, names) = self.names(&all)?;
         let (names, resources) = (names.view(), self.index.owners().resources.view());
         let mut service_of_resource = vec![None; resources.len()];
@@ -361,7 +362,7 @@ impl RowGroup {
             let is_listed = first_of_service.len() < NAMES_MAX || first_of_service.contains_key(&service);
             let service = if is_listed { service } else { Some(OTHER_SERVICES) };
             let number = *listed.entry((service, name)).or_insert_with(|| {
-                let number = sizes.len() as u32;
+                let number = to_u32(sizes.len());
                 service_of.push(*first_of_service.entry(service).or_insert(number));
                 sizes.push(OperationSize {
                     service: service.map(Arc::from),

@@ -7,6 +7,7 @@ use crate::error::Result;
 use crate::format::ROW_BYTES_MAX;
 use crate::index::BlockIndex;
 use crate::schema::Field;
+use model::casts::{to_u32, to_usize};
 
 /// What a slice may have beyond [`ROW_BYTES_MAX`] for each row.
 pub(crate) const SLICE_EXCESS_BYTES: u64 = 8 << 20;
@@ -32,12 +33,12 @@ impl RowGroup {
     pub(crate) fn slices(&self) -> Result<Vec<Range<u32>>> {
         let count = self.index.excess_bytes(self.group).div_ceil(SLICE_EXCESS_BYTES).max(1);
         let (ordinals, _) = self.traces()?;
-        let rows_min = ordinals.len().div_ceil(count as usize);
+        let rows_min = ordinals.len().div_ceil(to_usize(count));
         let (mut slices, mut start) = (Vec::new(), 0);
         while start < ordinals.len() {
             let last = ordinals[(start + rows_min).min(ordinals.len()) - 1];
             let end = start + ordinals[start..].partition_point(|ordinal| *ordinal <= last).max(1);
-            slices.push(start as u32..end as u32);
+            slices.push(to_u32(start)..to_u32(end));
             start = end;
         }
         Ok(slices)

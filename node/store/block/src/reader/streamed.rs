@@ -4,6 +4,7 @@
 use std::io::{BufReader, Read};
 use std::ops::Range;
 
+use model::casts::to_u32;
 use model::llm_messages;
 use model::proto::{Fields, Malformed};
 use model::table::DeduplicatedBytes;
@@ -121,7 +122,7 @@ pub(super) fn long_texts(chunk: &Chunk<'_>, rows: &Range<u32>) -> Result<Option<
             );
             read.ok_or(bad)?;
             ids.iter_mut()
-                .for_each(|id| *id = used.partition_point(|used| used < id) as u32);
+                .for_each(|id| *id = to_u32(used.partition_point(|used| used < id)));
             let dictionary = Dictionary::Text(text);
             (
                 listed.iter().map(|row| row - rows.start).collect(),
@@ -136,7 +137,7 @@ pub(super) fn long_texts(chunk: &Chunk<'_>, rows: &Range<u32>) -> Result<Option<
 
 /// Visits `wanted` in a PLAIN column of byte strings.
 fn stream(chunk: &Chunk<'_>, wanted: &Range<u32>, visit: Visit<'_>) -> Result<(), CorruptPage> {
-    if chunk.meta.pages.len() as u32 != chunk.rows.div_ceil(PAGE_ROWS) {
+    if to_u32(chunk.meta.pages.len()) != chunk.rows.div_ceil(PAGE_ROWS) {
         return Err(CorruptPage::new(0, "page list"));
     }
     let (mut at, mut buffer) = (0, ReadBuffer::default());

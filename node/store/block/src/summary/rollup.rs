@@ -8,11 +8,14 @@
 //!
 //! Out of scope: which blocks get one, and when it is valid (`shard::indexes::rollups`).
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use counts::{Breakdown, Counts, Plan, RollupLength};
+use model::casts::to_u32;
 use model::{BlockId, ByteReader, TenantId};
 
 use super::model_usage::ModelCalls;
@@ -74,7 +77,7 @@ impl Directory {
             frame.push(block.has_parts.into());
         }
         [
-            [SKIPPABLE_FRAME, frame.len() as u32]
+            [SKIPPABLE_FRAME, to_u32(frame.len())]
                 .map(u32::to_le_bytes)
                 .as_flattened(),
             &frame,

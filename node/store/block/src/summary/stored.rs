@@ -19,11 +19,14 @@
 //! The fields after `+` are extensions, and a reader stops before the first that it does not know. In a summary without
 //! any, both grains share the groups, and hours may be omitted.
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::casts::{to_u32, to_usize};
 use model::cells::{CellTable, SummaryCell, interval_of};
 use model::proto::{write_sized, write_varint};
 use model::weight::HEAVIEST;
@@ -114,7 +117,7 @@ impl SpanSummaries {
             .chain(hours)
             .flat_map(|summary| summary.groups.clone())
             .collect();
-        let fine_groups = fine.map_or(0, |fine| fine.groups.len() as u32);
+        let fine_groups = fine.map_or(0, |fine| to_u32(fine.groups.len()));
         let mut counts = Vec::new();
         write_sized(&mut counts, tenant.as_str().as_bytes());
         write_groups(&mut counts, &groups);
@@ -147,7 +150,7 @@ impl SpanSummaries {
             let (mut stored, plain) = (stored.transpose()?.unwrap_or_default(), plain.unwrap_or_default());
             stored.extend(skipped);
             trailer.extend(
-                [stored.len() as u32, plain.len() as u32, crc32(&stored)]
+                [to_u32(stored.len()), to_u32(plain.len()), crc32(&stored)]
                     .map(u32::to_le_bytes)
                     .as_flattened(),
             );
@@ -444,6 +447,10 @@ pub(super) fn corrupt(object: &Arc<str>, offset: u64) -> Error {
 }
 
 /// The parts that the trailer at the end of `bytes` lists. `None` if the bytes do not end with a summary.
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "the version is the lower half of this word"
+)]
 pub(super) fn read_trailer(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Option<[Part; 3]>> {
     let Some(trailer) = bytes.last_chunk::<TRAILER_BYTES>() else {
         return Ok(None);
@@ -508,8 +515,8 @@ impl StoredSummary {
                 true => Ok(bytes),
                 false => Err(corrupt(object, range.start)),
             };
-            let fetched = (range.start >= start)
-                .then(|| last.slice((range.start - start) as usize..(range.end - start) as usize));
+            let fetched =
+                (range.start >= start).then(|| last.slice(to_usize(range.start - start)..to_usize(range.end - start)));
             let stored = match fetched.map(checked) {
                 Some(Ok(stored)) => stored,
                 Some(Err(_)) | None => {

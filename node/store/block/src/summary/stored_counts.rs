@@ -11,11 +11,14 @@
 //!
 //! The directory of the detailed tables may be absent. Format 1 has no rules, a plain CRC and "VCN1".
 
+#![cfg_attr(not(test), deny(clippy::cast_possible_truncation))]
+
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use counts::{Breakdown, Counts, DAY_MINUTES, HOUR_MINUTES, Labels, Plan, RulesId, Table};
+use model::casts::{to_u32, to_usize};
 use model::proto::{write_sized, write_varint};
 use model::{ByteReader, TenantId};
 
@@ -41,7 +44,7 @@ const COARSER_DIVISOR: usize = 3;
 fn partition_of(service: &str, partitions: u8) -> usize {
     match partitions {
         0 | 1 => 0,
-        _ => (twox_hash::XxHash3_64::oneshot(service.as_bytes()) % u64::from(partitions)) as usize,
+        _ => to_usize(twox_hash::XxHash3_64::oneshot(service.as_bytes()) % u64::from(partitions)),
     }
 }
 
@@ -58,12 +61,12 @@ pub(super) fn encode(mut counts: Counts, tenant: &TenantId) -> Result<(Vec<u8>, 
     directory.push(counts.is_lossy.into());
     directory.extend(encode_tables(&mut counts, &Breakdown::BASIC, &mut parts)?);
     directories.extend(sealed(directory, MAGIC));
-    let head = [SKIPPABLE_FRAME, directories.len() as u32].map(u32::to_le_bytes);
+    let head = [SKIPPABLE_FRAME, to_u32(directories.len())].map(u32::to_le_bytes);
     Ok((parts, [head.as_flattened(), &directories].concat()))
 }
 
 fn sealed(directory: Vec<u8>, magic: [u8; 4]) -> Vec<u8> {
-    let trailer = [directory.len() as u32, !crc32(&directory)].map(u32::to_le_bytes);
+    let trailer = [to_u32(directory.len()), !crc32(&directory)].map(u32::to_le_bytes);
     [&directory, trailer.as_flattened(), &magic].concat()
 }
 
@@ -322,7 +325,7 @@ impl StoredCounts {
             let base = range.start;
             let split = move |bytes: Bytes| {
                 let checked = |part: &Part| {
-                    let stored = bytes.get((part.range.start - base) as usize..(part.range.end - base) as usize);
+                    let stored = bytes.get(to_usize(part.range.start - base)..to_usize(part.range.end - base));
                     let stored = stored
                         .filter(|stored| crc32(stored) == part.crc)
                         .ok_or_else(|| corrupt(object, part.range.start))?;
@@ -332,7 +335,7 @@ impl StoredCounts {
             };
             match base
                 .checked_sub(start)
-                .map(|at| split(last.slice(last.len().min(at as usize)..)))
+                .map(|at| split(last.slice(last.len().min(to_usize(at))..)))
             {
                 Some(Ok(parts)) => fetched.extend(parts),
                 Some(Err(_)) | None => reading.push(read_checked(reader, object, range, split)),

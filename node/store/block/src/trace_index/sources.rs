@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::ByteReader;
+use model::casts::to_usize;
 
 use super::{HASH_BITS, TraceIndex, hash_of, read_entry};
 use crate::error::{Error, Result};
@@ -148,7 +149,7 @@ impl TraceIndex {
         read_checked(&self.reader, &self.object, start..last.end, |bytes| {
             let mut entries = Vec::new();
             for (first, range, crc) in pages {
-                let page = bytes.get((range.start - start) as usize..(range.end - start) as usize);
+                let page = bytes.get(to_usize(range.start - start)..to_usize(range.end - start));
                 let page = page.filter(|page| crc32(page) == *crc).ok_or_else(corrupt)?;
                 let (mut c, mut hash) = (ByteReader::new(page), *first);
                 while !c.is_empty() {

@@ -11,6 +11,7 @@ use std::io::Write;
 
 use futures::FutureExt as _;
 use model::TenantId;
+use model::casts::to_u32;
 use model::proto::{write_sized, write_varint};
 
 use super::sources::{ALL_HASHES, Merged, Source, run_of};
@@ -77,7 +78,7 @@ impl TraceIndexWriter {
     /// Errors: the same as for [`TraceIndexWriter::add`].
     pub fn add_index(&mut self, index: &TraceIndex, is_kept: impl Fn(u32) -> bool) -> Result<()> {
         let kept = |number: &u32| is_kept(*number);
-        self.check_capacity((0..index.blocks.len() as u32).filter(kept).count())?;
+        self.check_capacity((0..to_u32(index.blocks.len())).filter(kept).count())?;
         let numbers = (0..).zip(&index.blocks);
         let numbers = numbers.map(|(number, block)| kept(&number).then(|| self.list(block)));
         let numbers = numbers.collect();
@@ -172,7 +173,7 @@ impl TraceIndexWriter {
 /// Appends the compressed directory and the trailer to `end`, which begins at `offset` and may have skippable zstd frames.
 pub(crate) fn ending(mut end: Vec<u8>, directory: &[u8], offset: u64) -> Result<Vec<u8>> {
     end.extend(zstd::bulk::compress(directory, ZSTD_LEVEL)?);
-    let head = [end.len() as u32, directory.len() as u32, crc32(&end)];
+    let head = [to_u32(end.len()), to_u32(directory.len()), crc32(&end)];
     end.extend_from_slice(&offset.to_le_bytes());
     head.iter().for_each(|n| end.extend_from_slice(&n.to_le_bytes()));
     end.extend_from_slice(&VERSION.to_le_bytes());

@@ -2,6 +2,7 @@
 //! of an agent repeat.
 
 use hashbrown::{HashMap, HashSet};
+use model::casts::{to_u32, to_usize};
 use model::column::{DictView, Values};
 use model::proto::{Fields, Malformed};
 use model::words::{Word, of_text, of_whole_text, separates, texts_of, texts_of_string};
@@ -76,7 +77,7 @@ impl<'a> Collector<'a> {
                 self.values(group.column(column)?.view().values);
             }
         }
-        let rows = 0..group.len() as u32;
+        let rows = 0..to_u32(group.len());
         group.each_overflow_with(&[], None, |fields| {
             self.attributes(fields, otlp::span_field::ATTRIBUTES)
         })?;
@@ -156,7 +157,7 @@ impl<'a> Collector<'a> {
         let unseen = self.unseen_end(text);
         let add = |word: Word| {
             let posting = hash_of(word) << SLOT_BITS | self.slot;
-            let is_repeated = std::mem::replace(&mut self.recent[word.0 as usize % RECENT], posting) == posting;
+            let is_repeated = std::mem::replace(&mut self.recent[to_usize(word.0) % RECENT], posting) == posting;
             // A branch here would be unpredictable, and would wait for the table.
             self.out.push(posting);
             self.out.truncate(self.out.len() - usize::from(is_repeated));

@@ -19,6 +19,7 @@ struct BitWriter<'a> {
 
 impl BitWriter<'_> {
     #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "the low bits are wanted")]
     fn binary(&mut self, value: u64, bits: u32) {
         self.pending |= u128::from(value) << self.count;
         self.count += bits;
@@ -78,7 +79,7 @@ pub fn encode(postings: &[Posting], slots: u64, out: &mut Vec<u8>) {
     let (count, mut hash) = (words().count() as u64, postings[0] >> SLOT_BITS);
     let hash_bits = parameter((postings[postings.len() - 1] >> SLOT_BITS) - hash, count);
     write_varint(out, count);
-    out.push(hash_bits as u8);
+    out.push(u8::try_from(hash_bits).unwrap_or(u8::MAX));
     let mut writer = BitWriter {
         out,
         pending: 0,

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::TenantId;
+use model::casts::{to_u32, to_usize};
 use model::proto::{write_sized, write_varint};
 
 use super::collect::Collector;
@@ -58,7 +59,7 @@ impl Run {
     ) -> Result<Vec<Posting>> {
         match self {
             Self::Spilled(rest) => {
-                let mut bytes = vec![0; (rest.end - rest.start).min(8 * count as u64) as usize];
+                let mut bytes = vec![0; to_usize((rest.end - rest.start).min(8 * count as u64))];
                 spill.seek(SeekFrom::Start(rest.start))?;
                 spill.read_exact(&mut bytes)?;
                 rest.start += bytes.len() as u64;
@@ -135,7 +136,7 @@ impl<S: Read + Write + Seek> WordIndexWriter<S> {
         let mut slots = Vec::new();
         for block in index.complete_blocks().iter() {
             match is_kept(block) {
-                true => slots.extend(self.list(*block)?.map(|slot| Some(slot as u32))),
+                true => slots.extend(self.list(*block)?.map(|slot| Some(to_u32(slot)))),
                 false => slots.extend((0..=block.row_groups).map(|_| None)),
             }
         }
@@ -209,7 +210,7 @@ impl<S: Read + Write + Seek> WordIndexWriter<S> {
             }
         }
         directory.extend_from_slice(&pages.listed);
-        let head = [SKIPPABLE_FRAME, directory.len() as u32].map(u32::to_le_bytes);
+        let head = [SKIPPABLE_FRAME, to_u32(directory.len())].map(u32::to_le_bytes);
         let mut without_blocks = Vec::new();
         write_sized(&mut without_blocks, self.tenant.as_str().as_bytes());
         without_blocks.extend([0, 0]);

@@ -180,6 +180,7 @@ pub(crate) fn window_of(
 }
 
 /// Seconds with or without a fraction, or a duration.
+#[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
 fn step(params: &Params) -> Result<Option<u64>, ApiError> {
     let Some(text) = params.get("step") else {
         return Ok(None);

@@ -39,6 +39,7 @@ pub(crate) fn text_of_nanos(unix_nanos: u64) -> String {
 }
 
 /// Unix seconds, milliseconds, microseconds or nanoseconds, with or without a fraction, or RFC 3339; as nanoseconds.
+#[expect(clippy::cast_possible_truncation, reason = "a cast of a float saturates")]
 pub(super) fn instant(params: &Params, name: &'static str) -> Result<Option<u64>, ApiError> {
     let Some(text) = params.get(name) else { return Ok(None) };
     let invalid = || {
