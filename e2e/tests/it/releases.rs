@@ -136,6 +136,7 @@ async fn an_erasure_by_error_groups_deletes_nothing_in_a_cluster_of_0_6() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
 async fn an_incident_of_0_6_gets_no_all_clear_until_its_requests_recover() {
     const HOUR: u64 = 3_600;
     let (_scratch, release) = unpack(&archives().join("0.6.0-0b3eb6f2.tar.zst"), "incident");
