@@ -20,7 +20,7 @@
 //! use bytes::Bytes;
 //! use model::{LogIndex, NodeId};
 //! use vivace_consensus::{
-//!     Applied, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot, NoPeers, Payload, SnapshotPoint,
+//!     AppliedPosition, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot, NoPeers, Payload, SnapshotPoint,
 //! };
 //! use wal::{SimVfs, Vfs, Wal, WalOptions};
 //!
@@ -29,7 +29,7 @@
 //!
 //! impl Machine for Total {
 //!     type Response = u64;
-//!     fn apply(&mut self, _: Applied, payload: Payload) -> Result<u64, MachineError> {
+//!     fn apply(&mut self, _: AppliedPosition, payload: Payload) -> Result<u64, MachineError> {
 //!         self.0 += payload.data().len() as u64;
 //!         Ok(self.0)
 //!     }
