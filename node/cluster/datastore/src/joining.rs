@@ -51,7 +51,8 @@ pub(crate) async fn open(
             let monitor = ExpiryMonitor::new(&context.clock, &context.metrics, &context.notices);
             let watched = Arc::clone(&tls);
             background.spawn(|stop| monitor.watch(move || watched.certificate_files(), stop));
-            let (metrics, notices) = (Arc::clone(&context.metrics), Arc::clone(&context.notices));
+            let metrics = Arc::clone(&context.metrics);
+            let notices = Arc::clone(&context.notices);
             let reload = move || tls.reload();
             background.spawn(|stop| certificates::watch("cluster.tls", reload, metrics, notices, stop));
         }
@@ -133,7 +134,8 @@ fn open_groups(
         Some(peers) => Arc::new(peers.transport.clone()),
         None => Arc::new(NoPeers),
     };
-    let (settings, budgets) = (&context.settings, &context.budgets);
+    let settings = &context.settings;
+    let budgets = &context.budgets;
     let snapshot_dir = snapshot_dir(&settings.node.data_dir);
     let mut options = GroupsOptions::new(id, settings.node.cluster.clone(), snapshot_dir);
     // The largest entry must fit, or its request would be retried forever.

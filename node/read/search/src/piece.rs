@@ -1,4 +1,4 @@
-//! What a scan knows of a split trace before the trace is joined.
+//! The start, marks and match count of a split trace, as a scan knows them before the trace is joined.
 
 use model::TraceId;
 use query::{Marks, SplitCandidate};

@@ -191,7 +191,7 @@ pub struct IndexRecord {
     pub hashes: Option<(u64, u64)>,
 }
 
-/// What an [`IndexRecord`] names. `blocks` is the number of blocks that the object was built from.
+/// The kind and size of an index object. `blocks` is the number of blocks that the object was built from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IndexKind {
     /// `entries` is the number of (trace, row group) pairs.
@@ -265,7 +265,7 @@ impl IndexRecord {
         self.hashes.is_none_or(|(first, last)| (first..=last).contains(&hash))
     }
 
-    /// Whether its fields are consistent, and its key gives it the same kind when it is read again.
+    /// Whether the record's fields are consistent, and its key gives it the same kind when it is decoded.
     pub(super) fn is_plausible(&self) -> bool {
         let footer = self.object.footer;
         let (blocks, entries) = self.kind.to_stored();
