@@ -496,7 +496,7 @@ mod tests {
         assert_eq!(repeated(rows.into_iter()), HashSet::from(['b', 'c', 'd']));
     }
 
-    fn span(name: &str, status: u8, attributes: &[(&str, i64)], events: std::ops::Range<u64>) -> Vec<u8> {
+    fn encoded_span(name: &str, status: u8, attributes: &[(&str, i64)], events: std::ops::Range<u64>) -> Vec<u8> {
         let (mut raw, mut out) = (Vec::new(), Vec::new());
         for time in events {
             let mut event = Vec::new();
@@ -520,14 +520,14 @@ mod tests {
 
     #[test]
     fn parts_add_what_the_main_row_lacks() {
-        let main = span("job", 2, &[("attempt", 2)], 1..3);
+        let main = encoded_span("job", 2, &[("attempt", 2)], 1..3);
         let parts = [
-            span("old", 0, &[("attempt", 1), ("a", 1)], 1..2),
-            span("", 3, &[("a", 2)], 3..4),
+            encoded_span("old", 0, &[("attempt", 1), ("a", 1)], 1..2),
+            encoded_span("", 3, &[("a", 2)], 3..4),
         ];
         let mut folded = Vec::new();
         fold(&main, parts.iter().map(Vec::as_slice), &mut folded).unwrap();
-        let wanted = span("job", 3, &[("attempt", 2), ("a", 1)], 1..4);
+        let wanted = encoded_span("job", 3, &[("attempt", 2), ("a", 1)], 1..4);
         let (folded, wanted) = (Decoded::read(&folded).unwrap(), Decoded::read(&wanted).unwrap());
         assert_eq!(
             (folded.view.name, folded.view.status, folded.attributes, folded.events),
@@ -537,12 +537,19 @@ mod tests {
 
     #[test]
     fn events_of_ten_thousand_parts_are_bounded_and_the_rest_counted() {
-        let parts: Vec<_> = (0..10_000).map(|time| span("", 0, &[], time..time + 1)).collect();
+        let parts: Vec<_> = (0..10_000)
+            .map(|time| encoded_span("", 0, &[], time..time + 1))
+            .collect();
         let mut folded = Vec::new();
-        fold(&span("job", 0, &[], 0..0), parts.iter().map(Vec::as_slice), &mut folded).unwrap();
+        fold(
+            &encoded_span("job", 0, &[], 0..0),
+            parts.iter().map(Vec::as_slice),
+            &mut folded,
+        )
+        .unwrap();
         let (folded, kept) = (
             Decoded::read(&folded).unwrap(),
-            span("", 0, &[], 0..MESSAGES_MAX as u64),
+            encoded_span("", 0, &[], 0..MESSAGES_MAX as u64),
         );
         assert_eq!(folded.events, Decoded::read(&kept).unwrap().events);
         assert_eq!(folded.view.dropped_events, 10_000 - MESSAGES_MAX as u64);

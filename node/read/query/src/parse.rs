@@ -12,12 +12,14 @@
 
 mod expr;
 mod metrics;
+mod operators;
 mod words;
 
+use self::operators::{arith_op, compare_op, pipeline_rank, scalar_compare_op, spanset_op};
 use self::words::{is_known_word, nearest_word};
 use crate::ast::{
-    Aggregate, ArithOp, Body, Expr, Flavour, Hint, MetricsExpr, Pipeline, Query, Relation, ScalarExpr, ScalarFilter,
-    SecondStage, SpansetExpr, SpansetOp, Stage,
+    Aggregate, ArithOp, Body, Expr, Hint, MetricsExpr, Pipeline, Query, ScalarExpr, ScalarFilter, SecondStage,
+    SpansetExpr, Stage,
 };
 use crate::check::{measured_type, misplaced_wildcard, series_type};
 use crate::engine::row_expr::arith;
@@ -26,7 +28,7 @@ use crate::field::{Field, Intrinsic, Name};
 use crate::lex::{Sym, Tok, Token, error_at, lex};
 use crate::limits;
 use crate::print::rank;
-use crate::value::{CompareOp, SpanKind, Static, Status};
+use crate::value::{SpanKind, Static, Status};
 
 /// Parses a query without semantic checks, which are in [`crate::check`].
 pub(crate) fn parse_query(text: &str) -> Result<Query> {
@@ -648,59 +650,4 @@ fn negated(value: &Static) -> Option<Static> {
         Static::Duration(v) => Static::Duration(v.checked_neg()?),
         _ => return None,
     })
-}
-
-pub(crate) fn arith_op(sym: Sym) -> Option<ArithOp> {
-    Some(match sym {
-        Sym::Plus => ArithOp::Add,
-        Sym::Minus => ArithOp::Sub,
-        Sym::Star => ArithOp::Mul,
-        Sym::Slash => ArithOp::Div,
-        Sym::Percent => ArithOp::Mod,
-        Sym::Caret => ArithOp::Pow,
-        _ => return None,
-    })
-}
-
-pub(crate) fn compare_op(sym: Sym) -> Option<CompareOp> {
-    Some(match sym {
-        Sym::Eq => CompareOp::Eq,
-        Sym::Ne => CompareOp::Ne,
-        Sym::Lt => CompareOp::Lt,
-        Sym::Le => CompareOp::Le,
-        Sym::Gt => CompareOp::Gt,
-        Sym::Ge => CompareOp::Ge,
-        Sym::Match => CompareOp::Match,
-        Sym::NotMatch => CompareOp::NotMatch,
-        _ => return None,
-    })
-}
-
-/// The comparisons of aggregates and samples: all but those with a regular expression.
-fn scalar_compare_op(sym: Sym) -> Option<CompareOp> {
-    compare_op(sym).filter(|op| op.flipped().is_some())
-}
-
-fn spanset_op(sym: Sym) -> Option<SpansetOp> {
-    Some(match sym {
-        Sym::AndAnd => SpansetOp::And,
-        Sym::OrOr => SpansetOp::Or,
-        Sym::Gt => SpansetOp::Structural(Relation::Child, Flavour::Plain),
-        Sym::Lt => SpansetOp::Structural(Relation::Parent, Flavour::Plain),
-        Sym::NotMatch => SpansetOp::Structural(Relation::Sibling, Flavour::Negated),
-        Sym::Structural(relation, flavour) => SpansetOp::Structural(relation, flavour),
-        Sym::Link(direction, is_union) => SpansetOp::Link(direction, is_union),
-        _ => return None,
-    })
-}
-
-/// Rank of `sym` as an operator outside `{ }`; None if it is not an operator there.
-fn pipeline_rank(sym: Sym) -> Option<u8> {
-    if let Some(op) = spanset_op(sym) {
-        return Some(op.rank());
-    }
-    if compare_op(sym).is_some() {
-        return Some(rank::COMPARE);
-    }
-    arith_op(sym).map(ArithOp::rank)
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged, traces};
 use traffic::agents::{Agents, Change};
 
-use crate::parts_and_links::{attribute, found, get, merged, now_unix_nanos, post, root, search, send, traces};
+use crate::parts_and_links::{found, get, now_unix_nanos, post, root, search, send};
 use crate::single_node::{Running, start_with};
 
 const MINUTE: u64 = 60_000_000_000;

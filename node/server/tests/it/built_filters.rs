@@ -5,6 +5,7 @@ use proptest::sample::select;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
+use test_spans::json::attribute;
 
 use crate::any_text::{any_text, short_text};
 use crate::live_limits::now_unix_nanos;
@@ -22,10 +23,6 @@ struct Span {
     name: String,
     kind: u8,
     attributes: Vec<Value>,
-}
-
-fn attribute(key: &str, text: &str) -> Value {
-    json!({"key": key, "value": {"stringValue": text}})
 }
 
 /// Few services have plain names, which then occur in several namespaces.

@@ -3,8 +3,9 @@
 use clap::Parser as _;
 use commands::cli::{Cli, Command};
 use serde_json::json;
+use test_spans::json::{merged, traces};
 
-use crate::parts_and_links::{merged, now_unix_nanos, post, root, send, traces};
+use crate::parts_and_links::{now_unix_nanos, post, root, send};
 use crate::single_node::start_with;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,25 +1,22 @@
 //! Tests `/api/counts`, and the choice of an environment, against a complete node.
 
 use serde_json::{Value, json};
+use test_spans::json::{attributes, merged, span};
 
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::start_with;
 use crate::test_server::new_client;
 
-/// A span of the trace and minute `trace`: service, id, parent, kind and one attribute.
-fn span(start: u64, trace: u64, (service, id, parent, kind): (&str, u8, u8, u8), (key, value): (&str, &str)) -> Value {
-    let text = |key, value| json!({"key": key, "value": {"stringValue": value}});
+/// A resource with one sampled span of the trace and minute `trace`. Span `id` is the child of span `id - 1`.
+fn sampled(start: u64, trace: u64, (service, id, kind): (&str, u8, u8), pair: (&str, &str)) -> Value {
     let nanos = (start + 60 * trace) * 1_000_000_000;
-    let span = json!({
-        "traceId": format!("{:032x}", trace + 1), "spanId": format!("{id:016x}"), "parentSpanId": format!("{parent:016x}"),
-        "name": "Buy", "kind": kind, "traceState": "ot=th:8", "attributes": [text(key, value)],
-        "startTimeUnixNano": nanos.to_string(), "endTimeUnixNano": (nanos + 1_000).to_string(),
-    });
-    let resource = [
-        text("service.name", service),
-        text("service.version", "1"),
-        text("deployment.environment", "prod"),
-    ];
+    let members = json!({"name": "Buy", "kind": kind, "traceState": "ot=th:8", "attributes": attributes(&[pair])});
+    let span = merged(span((trace + 1).into(), id.into(), nanos.into()), &members);
+    let resource = attributes(&[
+        ("service.name", service),
+        ("service.version", "1"),
+        ("deployment.environment", "prod"),
+    ]);
     json!({"resource": {"attributes": resource}, "scopeSpans": [{"spans": [span]}]})
 }
 
@@ -29,11 +26,11 @@ async fn requests_are_weighted_and_a_dead_service_keeps_its_edge() {
     let node = start_with(folder.path(), "").await;
     let start = (now_unix_nanos() as u64 / 60_000_000_000 - 10) * 60;
     let mut spans = [
-        span(start, 0, ("web", 1, 0, 2), ("http.status_code", "200")),
-        span(start, 0, ("web", 2, 1, 3), ("server.address", "pay.svc")),
-        span(start, 0, ("pay", 3, 2, 2), ("http.status_code", "200")),
-        span(start, 2, ("web", 1, 0, 2), ("http.status_code", "502")),
-        span(start, 2, ("web", 2, 1, 3), ("server.address", "pay.svc")),
+        sampled(start, 0, ("web", 1, 2), ("http.status_code", "200")),
+        sampled(start, 0, ("web", 2, 3), ("server.address", "pay.svc")),
+        sampled(start, 0, ("pay", 3, 2), ("http.status_code", "200")),
+        sampled(start, 2, ("web", 1, 2), ("http.status_code", "502")),
+        sampled(start, 2, ("web", 2, 3), ("server.address", "pay.svc")),
     ];
     spans[4]["scopeSpans"][0]["spans"][0]["status"] = json!({"code": 2});
     let post = new_client().post(format!("http://{}/v1/traces", node.otlp_http));

@@ -8,10 +8,11 @@ use model::Clock;
 use process::clock::SystemClock;
 use serde_json::{Value, json};
 use settings::policy::WrittenLimits;
+use test_spans::json::span;
 
 use crate::cluster::{self, LIVE, Member, Shape, until};
 use crate::live_limits::now_unix_nanos;
-use crate::migration::{post, post_to, span};
+use crate::migration::{post, post_to};
 use crate::single_node::start_with;
 use crate::strict;
 

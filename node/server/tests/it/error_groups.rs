@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use test_spans::json::attributes;
 
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{Running, start_with};
@@ -14,18 +15,13 @@ const CLIENT: u8 = 3;
 const TOKEN: &str = "a-token-of-the-team-that-sees-no-stack-trace";
 const TOKEN_SHA256: &str = "2573b4d95e772d0439ecca6584c6353c7bceb5628827ad68d90ec814b8a2c2ba";
 
-fn attributes(pairs: &[(&str, &str)]) -> Value {
-    let pair = |(key, value): &(&str, &str)| json!({"key": key, "value": {"stringValue": value}});
-    pairs.iter().map(pair).collect()
-}
-
-fn span(name: &str, kind: u8, has_failed: bool, pairs: &[(&str, &str)]) -> Value {
+fn step(name: &str, kind: u8, has_failed: bool, pairs: &[(&str, &str)]) -> Value {
     json!({"name": name, "kind": kind, "status": {"code": 2 * u8::from(has_failed)}, "attributes": attributes(pairs)})
 }
 
 fn request(has_failed: bool) -> Value {
     let code = if has_failed { "500" } else { "200" };
-    span("POST /pay", SERVER, has_failed, &[("http.response.status_code", code)])
+    step("POST /pay", SERVER, has_failed, &[("http.response.status_code", code)])
 }
 
 fn throwing(mut span: Value, class: &str, cause: &str) -> Value {
@@ -40,7 +36,7 @@ fn throwing(mut span: Value, class: &str, cause: &str) -> Value {
 }
 
 fn call(host: &str) -> Value {
-    span(
+    step(
         "POST",
         CLIENT,
         true,
@@ -88,7 +84,7 @@ fn facts(group: &Value, names: &[&str]) -> String {
 }
 
 async fn send_errors(node: &Running) {
-    let handler = |has_failed| span("handler", INTERNAL, has_failed, &[]);
+    let handler = |has_failed| step("handler", INTERNAL, has_failed, &[]);
     let traces = [
         (3, vec![request(true), throwing(handler(false), "Unset", "Locked")]),
         (

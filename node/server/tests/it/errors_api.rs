@@ -1,6 +1,7 @@
 //! Tests `/api/errors`, `vivace errors` and the detailed tables of `/api/counts` against a complete node, with spans in blocks.
 
 use serde_json::{Value, json};
+use test_spans::json::attribute;
 
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::start_with;
@@ -9,10 +10,6 @@ use crate::test_server::new_client;
 const HOUR_MINUTES: u64 = 60;
 const DAY_MINUTES: u64 = 24 * HOUR_MINUTES;
 const SECOND: u64 = 1_000_000_000;
-
-fn text(key: &str, value: &str) -> Value {
-    json!({"key": key, "value": {"stringValue": value}})
-}
 
 /// A request of `orders` with one statement. `number` makes its ids unique.
 struct Request<'a> {
@@ -36,25 +33,28 @@ impl Request<'_> {
         let mut request = span(1, self.operation, 2);
         if !self.exception.is_empty() {
             let attributes = [
-                text("exception.type", self.exception),
-                text("exception.message", &format!("order {} failed", self.number)),
-                text("exception.stacktrace", "at pay"),
+                attribute("exception.type", self.exception),
+                attribute("exception.message", &format!("order {} failed", self.number)),
+                attribute("exception.stacktrace", "at pay"),
             ];
             request["status"] = json!({"code": 2});
             request["events"] = json!([{"name": "exception", "attributes": attributes}]);
         }
         let mut call = span(2, "query", 3);
         call["attributes"] = json!([
-            text("db.system.name", "postgresql"),
-            text("server.address", "shop"),
-            text("db.query.text", &format!("SELECT {}", self.number)),
+            attribute("db.system.name", "postgresql"),
+            attribute("server.address", "shop"),
+            attribute("db.query.text", &format!("SELECT {}", self.number)),
         ]);
         let release = if self.minutes_ago < 3 * HOUR_MINUTES {
             "2.0"
         } else {
             "1.0"
         };
-        let resource = [text("service.name", "orders"), text("service.version", release)];
+        let resource = [
+            attribute("service.name", "orders"),
+            attribute("service.version", release),
+        ];
         json!({"resource": {"attributes": resource}, "scopeSpans": [{"spans": [request, call]}]})
     }
 }

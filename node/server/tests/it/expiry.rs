@@ -1,8 +1,9 @@
 //! Tests that no answer holds spans beyond the retention while their deletion waits.
 
 use serde_json::json;
+use test_spans::json::{merged, traces};
 
-use crate::parts_and_links::{get, merged, now_unix_nanos, post, root, send, traces};
+use crate::parts_and_links::{get, now_unix_nanos, post, root, send};
 use crate::single_node::{Running, start_with};
 
 const MINUTE: u64 = 60_000_000_000;

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use test_spans::json::{merged, traces};
 use wire::tempopb;
 
-use crate::parts_and_links::{get, merged, now_unix_nanos, post, root, send, traces};
+use crate::parts_and_links::{get, now_unix_nanos, post, root, send};
 use crate::single_node::{Running, start_with};
 
 const SECOND: u64 = 1_000_000_000;

@@ -7,11 +7,12 @@ use std::sync::atomic::Ordering;
 use model::TraceId;
 use serde_json::{Value, json};
 use settings::policy::WrittenLimits;
+use test_spans::json::span;
 
 use crate::clocks::{WrongClock, YEAR, ring_offset_nanos};
 use crate::cluster::{LIVE, Member, start_with_clock, until};
 use crate::live_limits::now_unix_nanos;
-use crate::migration::{post, post_to, span};
+use crate::migration::{post, post_to};
 use crate::single_node::{Running, start_with};
 use crate::strict;
 use crate::test_server::new_client;

@@ -6,6 +6,7 @@ use std::path::Path;
 use clap::Parser as _;
 use commands::cli::{Cli, Command};
 use serde_json::{Value, json};
+use test_spans::json::{attribute, span, traces};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::access::{READ, READ_SHA256};
@@ -52,19 +53,12 @@ fn tempo_bucket(bucket: &Path, tenant: &str) {
     }
 }
 
-/// Span `id` is named after its id and is the child of span `id - 1`.
-pub(crate) fn span(trace: u128, id: u128, start: u128) -> Value {
-    json!({"traceId": format!("{trace:032x}"), "spanId": format!("{id:016x}"), "parentSpanId": format!("{:016x}", id - 1),
-        "name": format!("s{id}"), "startTimeUnixNano": start.to_string(), "endTimeUnixNano": (start + 1_000).to_string()})
-}
-
 pub(crate) async fn post(node: &Running, path: &str, spans: &[Value]) -> Vec<u8> {
     post_to(node.otlp_http, path, spans).await
 }
 
 pub(crate) async fn post_to(otlp_http: std::net::SocketAddr, path: &str, spans: &[Value]) -> Vec<u8> {
-    let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": "shop"}}]});
-    let request = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]});
+    let request = traces("shop", spans);
     let post = new_client().post(format!("http://{otlp_http}{path}"));
     let body = wire::json::export_request(request.to_string().as_bytes()).unwrap();
     let response = strict::send(post.header("content-type", "application/x-protobuf").body(body))
@@ -676,13 +670,13 @@ async fn a_file_with_log_events_and_pending_spans_is_imported_and_read_back() {
         start_with(&folder.path().join("data"), "").await,
         folder.path().join("all.json"),
     );
-    let (start, text) = (now_unix_nanos() - 60 * SECOND, crate::parts_and_links::attribute);
+    let start = now_unix_nanos() - 60 * SECOND;
     let mut pending = span(1, 2, start);
     pending["endTimeUnixNano"] = json!(start.to_string());
-    pending["attributes"] = json!([text("logfire.span_type", "pending_span")]);
+    pending["attributes"] = json!([attribute("logfire.span_type", "pending_span")]);
     let mut record = crate::parts_and_links::ids(1);
-    record["attributes"] = json!([text("exception.type", "KeyError")]);
-    let spans = crate::parts_and_links::traces("shop", &[pending, span(1, 1, start)]);
+    record["attributes"] = json!([attribute("exception.type", "KeyError")]);
+    let spans = traces("shop", &[pending, span(1, 1, start)]);
     std::fs::write(&file, format!("{spans}\n{}\n", crate::parts_and_links::logs(&[record]))).unwrap();
     let line = format!(
         "import file --from {} --to http://{} --read-back http://{}",

@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use serde_json::json;
+use test_spans::json::{attribute, merged, traces};
 
 use crate::cluster::until;
 use crate::migration::assert_contains;
-use crate::parts_and_links::{attribute, found, merged, now_unix_nanos, post, root, search, send, traces};
+use crate::parts_and_links::{found, now_unix_nanos, post, root, search, send};
 use crate::single_node::{Running, start_with};
 
 const SECRET: &str = "ann@shop.example";

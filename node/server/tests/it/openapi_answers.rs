@@ -13,12 +13,13 @@ use clap::Parser as _;
 use commands::cli::{Cli, Command};
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged, traces};
 use traffic::template::{PREFIX_BYTES, Templates};
 
 use crate::cluster::until;
 use crate::compare::blocks;
 use crate::issuer::{Issuer, SigningKey, key_set};
-use crate::parts_and_links::{attribute, get, ids, logs, merged, now_unix_nanos, post, root, send, traces};
+use crate::parts_and_links::{get, ids, logs, now_unix_nanos, post, root, send};
 use crate::single_node::{Running, start_with};
 use crate::test_server::{new_client, open};
 

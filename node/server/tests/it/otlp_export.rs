@@ -1,9 +1,10 @@
 //! Tests that `vivace export` downloads whole traces in bulk, through `/api/export/traces`.
 
 use serde_json::json;
+use test_spans::json::span;
 
 use crate::live_limits::now_unix_nanos;
-use crate::migration::{HOUR, assert_contains, exported, post, span, vivace};
+use crate::migration::{HOUR, assert_contains, exported, post, vivace};
 use crate::single_node::start_with;
 use crate::test_server::new_client;
 

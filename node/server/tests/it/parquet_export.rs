@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged, traces};
 
 use crate::migration::{assert_contains, vivace};
-use crate::parts_and_links::{attribute, get, ids, logs, merged, now_unix_nanos, post, root, send, traces};
+use crate::parts_and_links::{get, ids, logs, now_unix_nanos, post, root, send};
 use crate::single_node::{Running, start_with};
 
 const SECOND: u64 = 1_000_000_000;

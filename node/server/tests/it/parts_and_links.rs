@@ -1,6 +1,7 @@
 //! Spans in parts and span links at the ports of a real node: Zipkin's late tags, log events, queues and tenants.
 
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged, traces};
 
 use crate::single_node::{Running, start_with};
 use crate::strict;
@@ -18,26 +19,11 @@ pub(crate) fn ids(trace: u64) -> Value {
     json!({"traceId": format!("{trace:032x}"), "spanId": format!("{:016x}", 1)})
 }
 
-pub(crate) fn merged(mut object: Value, members: &Value) -> Value {
-    let members = members.as_object().unwrap().clone();
-    object.as_object_mut().unwrap().extend(members);
-    object
-}
-
-pub(crate) fn attribute(key: &str, value: &str) -> Value {
-    json!({"key": key, "value": {"stringValue": value}})
-}
-
 /// The root of a trace, which lasts a second.
 pub(crate) fn root(trace: u64, kind: u8, start: u64) -> Value {
     let span = json!({"name": "work", "kind": kind, "startTimeUnixNano": start, "endTimeUnixNano": start + SECOND,
         "attributes": [attribute("messaging.destination.name", "orders")]});
     merged(span, &ids(trace))
-}
-
-pub(crate) fn traces(service: &str, spans: &[Value]) -> Value {
-    let resource = json!({"attributes": [attribute("service.name", service)]});
-    json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]})
 }
 
 pub(crate) fn logs(records: &[Value]) -> Value {

@@ -3,10 +3,11 @@
 use std::process::Stdio;
 
 use serde_json::{Value, json};
+use test_spans::json::{merged, traces};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
-use crate::parts_and_links::{merged, now_unix_nanos, post, root, send, traces};
+use crate::parts_and_links::{now_unix_nanos, post, root, send};
 use crate::single_node::{Running, start_with};
 use crate::test_server::{open, unread};
 

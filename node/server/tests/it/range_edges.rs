@@ -2,8 +2,9 @@
 //! way of asking.
 
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged, traces};
 
-use crate::parts_and_links::{attribute, found, get, ids, logs, merged, now_unix_nanos, post, root, send, traces};
+use crate::parts_and_links::{found, get, ids, logs, now_unix_nanos, post, root, send};
 use crate::single_node::{Running, start_with};
 
 const SECOND: u64 = 1_000_000_000;

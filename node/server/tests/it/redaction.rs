@@ -1,12 +1,11 @@
 //! Tests of redaction on a real node: at each kind of receiver, in searches, in `erase`, and in the dry run.
 
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged, traces};
 
 use crate::cluster::until;
 use crate::migration::{assert_contains, vivace};
-use crate::parts_and_links::{
-    attribute, found, get, ids, logs, merged, now_unix_nanos, post, root, search, send, traces,
-};
+use crate::parts_and_links::{found, get, ids, logs, now_unix_nanos, post, root, search, send};
 use crate::single_node::{Running, start_with};
 use crate::test_server::new_client;
 

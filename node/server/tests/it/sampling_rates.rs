@@ -1,9 +1,10 @@
 //! Tests that a sampling rate in an attribute weighs spans on every route, wherever the spans of the trace are stored.
 
 use serde_json::{Value, json};
+use test_spans::json::span;
 
 use crate::live_limits::now_unix_nanos;
-use crate::migration::{post, span};
+use crate::migration::post;
 use crate::single_node::{Running, start_with};
 
 const SETTINGS: &str = "flush: {tail_age: 1s}\ncompaction: {enabled: false}\n\

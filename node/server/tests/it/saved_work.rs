@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged};
 
 use crate::cluster::{self, LIVE};
-use crate::parts_and_links::{attribute, get, merged, now_unix_nanos, post, root, send};
+use crate::parts_and_links::{get, now_unix_nanos, post, root, send};
 use crate::single_node::{Running, start_with};
 
 const CHANGE: &str = "/api/saved/change";

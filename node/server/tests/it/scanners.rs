@@ -9,11 +9,12 @@ use std::process::{Child, Command, Stdio};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_spans::json::traces;
 
 use crate::cluster::until;
 use crate::migration::vivace;
 use crate::parquet_export::{exported_rows, spans_of};
-use crate::parts_and_links::{get, now_unix_nanos, post, send, traces};
+use crate::parts_and_links::{get, now_unix_nanos, post, send};
 
 const NODES: &str = "peers.vivace.internal";
 const SCANNERS: &str = "scanners.vivace.internal";

@@ -12,9 +12,10 @@ use model::{ManualClock, SpanTable, TenantId};
 use query::view::View;
 use serde_json::{Value, json};
 use settings::Role;
+use test_spans::json::{attribute, merged, traces};
 
 use crate::issuer::{Issuer, SigningKey};
-use crate::parts_and_links::{attribute, merged, root};
+use crate::parts_and_links::root;
 
 /// In seconds.
 const NOW: u64 = 1_800_000_000;
@@ -112,7 +113,7 @@ fn stored(context: &NodeContext, team: &str) -> Option<SpanTable> {
         root(1, 1, 1),
         &json!({"attributes": ATTRIBUTES.map(|(key, value)| attribute(key, value))}),
     );
-    let request = crate::parts_and_links::traces("web", &[span]).to_string();
+    let request = traces("web", &[span]).to_string();
     let request = wire::json::export_request(request.as_bytes()).unwrap();
     let redactor = context.redaction.for_spans(&TenantId::new("a").unwrap()).ok()?;
     let request = redactor

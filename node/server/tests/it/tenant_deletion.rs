@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use jiff::Timestamp;
+use test_spans::json::traces;
 
 use crate::cluster::until;
-use crate::parts_and_links::{get, now_unix_nanos, root, traces};
+use crate::parts_and_links::{get, now_unix_nanos, root};
 use crate::single_node::{Running, start_with};
 use crate::test_server::new_client;
 

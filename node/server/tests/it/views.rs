@@ -3,9 +3,10 @@
 use model::otlp::attributes;
 use query::view::View;
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged};
 
 use crate::issuer::{Issuer, SigningKey};
-use crate::parts_and_links::{attribute, merged, root};
+use crate::parts_and_links::root;
 use crate::test_server::{TestServer, open};
 
 struct Teams {

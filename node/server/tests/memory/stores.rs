@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use prost::Message as _;
+use test_spans::tempo::{attribute, text};
 use wire::tempopb::Trace;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, ArrayValue, KeyValue, Resource};
@@ -180,15 +181,4 @@ fn group(service: &str, trace: u64, mut attributes: Vec<KeyValue>, spans: Vec<Sp
 
 fn any(value: Value) -> AnyValue {
     AnyValue { value: Some(value) }
-}
-
-fn attribute(key: &str, value: Value) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(any(value)),
-    }
-}
-
-fn text(key: &str, value: &str) -> KeyValue {
-    attribute(key, Value::StringValue(value.to_owned()))
 }

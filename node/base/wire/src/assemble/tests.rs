@@ -7,23 +7,13 @@ use crate::synthetic;
 use crate::tempopb::{Trace, TraceByIdResponse};
 use opentelemetry_proto::tonic::trace::v1::span::Link;
 use opentelemetry_proto::tonic::trace::v1::{Span, TracesData};
+use test_spans::otlp::encoded_span;
 
 fn blob<'a>(message: Option<&'a [u8]>, schema_url: &'a str) -> Blob<'a> {
     Blob {
         message,
         schema_url: schema_url.as_bytes(),
     }
-}
-
-fn span(id: u8, name: &str) -> Vec<u8> {
-    let span = Span {
-        trace_id: vec![1; 16],
-        span_id: vec![id; 8],
-        name: name.into(),
-        start_time_unix_nano: 9,
-        ..Span::default()
-    };
-    span.encode_to_vec()
 }
 
 fn names(trace: &AssembledTrace) -> Vec<Vec<Vec<String>>> {
@@ -82,7 +72,7 @@ fn equal_resources_and_scopes_are_grouped_in_arrival_order() {
     ];
     for (resource, url, scope, id, name) in pushes {
         assembler
-            .push(blob(resource, url), blob(Some(b""), scope), &span(id, name))
+            .push(blob(resource, url), blob(Some(b""), scope), &encoded_span(id, name))
             .unwrap();
     }
     let trace = assembler.finish();
@@ -141,7 +131,7 @@ fn a_response_has_no_invalid_ids() {
 fn the_same_span_counts_once_however_its_fields_are_ordered() {
     let mut assembler = TraceAssembler::new(usize::MAX);
     let owner = blob(Some(b"\x10\x01"), "");
-    let original = span(1, "op");
+    let original = encoded_span(1, "op");
     let mut fields = Vec::new();
     let mut reader = Fields::new(&original);
     while let Some(entry) = reader.next_field().unwrap() {
@@ -155,7 +145,7 @@ fn the_same_span_counts_once_however_its_fields_are_ordered() {
     assembler.push(owner, owner, &original).unwrap();
     assembler.push(owner, owner, &reordered).unwrap();
     // These differ: another name, a status where there was none, another resource.
-    assembler.push(owner, owner, &span(1, "other")).unwrap();
+    assembler.push(owner, owner, &encoded_span(1, "other")).unwrap();
     let mut with_status = original.clone();
     write_bytes(&mut with_status, span_field::STATUS, b"");
     assembler.push(owner, owner, &with_status).unwrap();
@@ -167,7 +157,7 @@ fn the_same_span_counts_once_however_its_fields_are_ordered() {
 #[test]
 fn responses_have_a_resource_scope_and_status() {
     let sent = |status: Option<&[u8]>| {
-        let mut sent = span(1, "op");
+        let mut sent = encoded_span(1, "op");
         if let Some(status) = status {
             write_bytes(&mut sent, span_field::STATUS, status);
         }
@@ -214,7 +204,11 @@ fn the_size_of_a_trace_is_limited() {
         let mut assembler = TraceAssembler::new(bytes_max);
         for id in 1..=10 {
             assembler
-                .push(blob(Some(b"\x10\x01"), "u"), blob(None, ""), &span(id, "operation"))
+                .push(
+                    blob(Some(b"\x10\x01"), "u"),
+                    blob(None, ""),
+                    &encoded_span(id, "operation"),
+                )
                 .unwrap();
         }
         (assembler.bytes(), assembler.finish())
@@ -236,7 +230,7 @@ fn the_size_of_a_trace_is_limited() {
     let mut assembler = TraceAssembler::new(200);
     for (id, length) in [(1, 10), (2, 500), (3, 10)] {
         assembler
-            .push(blob(None, ""), blob(None, ""), &span(id, &"n".repeat(length)))
+            .push(blob(None, ""), blob(None, ""), &encoded_span(id, &"n".repeat(length)))
             .unwrap();
     }
     assert_eq!(assembler.finish().span_count, 1);
@@ -250,11 +244,11 @@ fn v1_and_v2_trace_apis_encode_the_same_trace() {
         .push(
             blob(Some(&resource.encode_to_vec()), ""),
             blob(None, ""),
-            &span(2, "op"),
+            &encoded_span(2, "op"),
         )
         .unwrap();
     let trace = assembler.finish();
-    let groups = r#"[{"resource":{},"scopeSpans":[{"spans":[{"traceId":"AQEBAQEBAQEBAQEBAQEBAQ==","spanId":"AgICAgICAgI=","name":"op","startTimeUnixNano":"9"}]}]}]"#;
+    let groups = r#"[{"resource":{},"scopeSpans":[{"spans":[{"traceId":"AQEBAQEBAQEBAQEBAQEBAQ==","spanId":"AgICAgICAgI=","name":"op","startTimeUnixNano":"5"}]}]}]"#;
     let text = |json: Vec<u8>| String::from_utf8(json).unwrap();
     assert_eq!(
         text(trace_v1_json(&trace.bytes).unwrap()),

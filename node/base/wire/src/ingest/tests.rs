@@ -18,6 +18,7 @@ use proptest::prelude::*;
 use prost::Message;
 
 use model::table::TraceSize;
+use test_spans::otlp::{request, span};
 
 use super::*;
 use crate::error::Kind;
@@ -25,30 +26,6 @@ use crate::synthetic::{self, pair, text};
 
 fn one_shard(_: &TraceId) -> ShardId {
     ShardId(0)
-}
-
-fn span() -> Span {
-    Span {
-        trace_id: vec![1; 16],
-        span_id: vec![2; 8],
-        name: "op".into(),
-        start_time_unix_nano: 5,
-        ..Span::default()
-    }
-}
-
-fn request(spans: Vec<Span>) -> ExportTraceServiceRequest {
-    let scope_spans = ScopeSpans {
-        spans,
-        ..ScopeSpans::default()
-    };
-    let resource_spans = ResourceSpans {
-        scope_spans: vec![scope_spans],
-        ..ResourceSpans::default()
-    };
-    ExportTraceServiceRequest {
-        resource_spans: vec![resource_spans],
-    }
 }
 
 fn body_of(spans: Vec<Span>) -> Vec<u8> {

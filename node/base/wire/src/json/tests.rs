@@ -23,14 +23,14 @@ fn canonical(bytes: &[u8]) -> Vec<u8> {
     ExportTraceServiceRequest::decode(bytes).unwrap().encode_to_vec()
 }
 
-fn span(members: &str) -> Span {
+fn parsed_span(members: &str) -> Span {
     let bytes = export_request(in_span(members).as_bytes()).unwrap_or_else(|error| panic!("{members}: {error}"));
     ExportTraceServiceRequest::decode(&bytes[..]).unwrap().resource_spans[0].scope_spans[0].spans[0].clone()
 }
 
 fn attribute(value: &str) -> Option<Value> {
     let members = format!(r#""attributes":[{{"key":"k","value":{value}}}]"#);
-    span(&members).attributes[0].value.clone().unwrap().value
+    parsed_span(&members).attributes[0].value.clone().unwrap().value
 }
 
 fn reason(text: &str) -> JsonReason {
@@ -91,16 +91,16 @@ fn json_and_protobuf_decode_to_the_same_request() {
 fn integers_are_strings_or_numbers() {
     for text in ["7", "\"7\"", "7.0", "70e-1", "\"0.7e1\""] {
         assert_eq!(
-            span(&format!(r#""startTimeUnixNano":{text}"#)).start_time_unix_nano,
+            parsed_span(&format!(r#""startTimeUnixNano":{text}"#)).start_time_unix_nano,
             7,
             "{text}"
         );
         assert_eq!(
-            span(&format!(r#""droppedEventsCount":{text}"#)).dropped_events_count,
+            parsed_span(&format!(r#""droppedEventsCount":{text}"#)).dropped_events_count,
             7,
             "{text}"
         );
-        assert_eq!(span(&format!(r#""flags":{text}"#)).flags, 7, "{text}");
+        assert_eq!(parsed_span(&format!(r#""flags":{text}"#)).flags, 7, "{text}");
         assert_eq!(
             attribute(&format!(r#"{{"intValue":{text}}}"#)),
             Some(Value::IntValue(7)),
@@ -117,14 +117,14 @@ fn integers_are_strings_or_numbers() {
         ("0e99999999999999999999", 0),
         ("-0.0", 0),
     ] {
-        let read = span(&format!(r#""startTimeUnixNano":{text}"#)).start_time_unix_nano;
+        let read = parsed_span(&format!(r#""startTimeUnixNano":{text}"#)).start_time_unix_nano;
         assert_eq!(read, nanos, "{text}");
     }
     assert_eq!(
         attribute(r#"{"intValue":-9.223372036854775808e18}"#),
         Some(Value::IntValue(i64::MIN))
     );
-    let max = span(r#""startTimeUnixNano":18446744073709551615,"endTimeUnixNano":"18446744073709551615""#);
+    let max = parsed_span(r#""startTimeUnixNano":18446744073709551615,"endTimeUnixNano":"18446744073709551615""#);
     assert_eq!((max.start_time_unix_nano, max.end_time_unix_nano), (u64::MAX, u64::MAX));
     assert_eq!(
         attribute(r#"{"intValue":"-9223372036854775808"}"#),
@@ -167,11 +167,11 @@ fn integers_are_strings_or_numbers() {
 
 #[test]
 fn enumerations_are_numbers_or_names() {
-    assert_eq!(span(r#""kind":3"#).kind, 3);
-    assert_eq!(span(r#""kind":"SPAN_KIND_CLIENT""#).kind, 3);
-    assert_eq!(span(r#""kind":99"#).kind, 99);
+    assert_eq!(parsed_span(r#""kind":3"#).kind, 3);
+    assert_eq!(parsed_span(r#""kind":"SPAN_KIND_CLIENT""#).kind, 3);
+    assert_eq!(parsed_span(r#""kind":99"#).kind, 99);
     assert_eq!(
-        span(r#""status":{"code":"STATUS_CODE_ERROR","message":"m"}"#)
+        parsed_span(r#""status":{"code":"STATUS_CODE_ERROR","message":"m"}"#)
             .status
             .unwrap()
             .code,
@@ -219,7 +219,7 @@ fn doubles_accept_nan_and_infinity_as_strings() {
 
 #[test]
 fn ids_are_hex_of_either_case_and_bytes_are_base64() {
-    let ids = span(r#""traceId":"0AfF","spanId":"","parentSpanId":"00""#);
+    let ids = parsed_span(r#""traceId":"0AfF","spanId":"","parentSpanId":"00""#);
     assert_eq!(
         (&ids.trace_id[..], &ids.span_id[..], &ids.parent_span_id[..]),
         (&[0x0a, 0xff][..], &[][..], &[0][..])
@@ -244,15 +244,15 @@ fn ids_are_hex_of_either_case_and_bytes_are_base64() {
 
 #[test]
 fn absent_null_and_unknown_fields() {
-    assert_eq!(span(""), Span::default());
+    assert_eq!(parsed_span(""), Span::default());
     assert_eq!(
-        span(r#""name":null,"kind":null,"attributes":null,"status":null"#),
+        parsed_span(r#""name":null,"kind":null,"attributes":null,"status":null"#),
         Span::default()
     );
-    assert_eq!(span(r#""status":{}"#).status, Some(Default::default()));
+    assert_eq!(parsed_span(r#""status":{}"#).status, Some(Default::default()));
     let unknown = r#""new":{"a":[1,-2.5e3,"\u00e9",true,false,null,{"b":{}},[]]},"trace":"ff","name":"n","kindly":{}"#;
     assert_eq!(
-        span(unknown),
+        parsed_span(unknown),
         Span {
             name: "n".into(),
             ..Span::default()
@@ -283,12 +283,12 @@ fn duplicate_fields_are_refused() {
         JsonReason::Duplicate("attributes")
     );
     // A null does not count as an occurrence, and an unknown field may repeat.
-    assert_eq!(span(r#""name":null,"name":"b","x":1,"x":2"#).name, "b");
+    assert_eq!(parsed_span(r#""name":null,"name":"b","x":1,"x":2"#).name, "b");
 }
 
 #[test]
 fn strings_are_decoded() {
-    let name = span(r#""name":"\"\\\/\b\f\n\r\t\u0000\u00e9\ud83d\ude00é😀""#).name;
+    let name = parsed_span(r#""name":"\"\\\/\b\f\n\r\t\u0000\u00e9\ud83d\ude00é😀""#).name;
     assert_eq!(name, "\"\\/\u{8}\u{c}\n\r\t\0é😀é😀");
     for bad in [r"\x", r"\u12", r"\u12g4", r"\ud83d\u12g4"] {
         assert_eq!(

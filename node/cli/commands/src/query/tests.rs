@@ -1,8 +1,7 @@
 //! Tests of `vivace query`: the requests built from arguments, and the text printed for responses.
 
-use wire::tempopb::common::v1::any_value::Value;
-use wire::tempopb::common::v1::{AnyValue, KeyValue, Resource};
-use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
+use test_spans::tempo::{of_service, span, text, with};
+use wire::tempopb::trace::v1::{Span, Status};
 use wire::tempopb::{InstantSeries, Sample, SearchMetrics, SpanSet, TimeSeries, TraceSearchMetadata};
 
 use super::*;
@@ -97,64 +96,29 @@ fn arguments_become_requests() {
     );
 }
 
-fn text(key: &str, value: &str) -> KeyValue {
-    KeyValue {
-        key: key.into(),
-        value: Some(AnyValue {
-            value: Some(Value::StringValue(value.into())),
-        }),
-    }
-}
-
-fn span(id: u8, parent: u8, name: &str, from: u64, to: u64, is_error: bool) -> Span {
-    let start = 1_700_000_000_000_000_000;
-    Span {
-        trace_id: vec![0xab; 16],
-        span_id: vec![id],
-        parent_span_id: if parent == 0 { vec![] } else { vec![parent] },
-        name: name.into(),
-        start_time_unix_nano: start + from * 1_000_000,
-        end_time_unix_nano: start + to * 1_000_000,
-        attributes: Vec::from_iter(is_error.then(|| text("span:failure", "error status"))),
-        ..Default::default()
-    }
-}
-
-fn of(service: &str, spans: Vec<Span>) -> ResourceSpans {
-    ResourceSpans {
-        resource: Some(Resource {
-            attributes: vec![text("service.name", service)],
-            ..Default::default()
-        }),
-        scope_spans: vec![ScopeSpans {
-            spans,
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
+/// Marks a span as a node does in its answer.
+fn failing(span: Span) -> Span {
+    with(span, text("span:failure", "error status"))
 }
 
 #[test]
 fn a_trace_is_a_tree_with_a_timeline() {
     let trace = tempopb::Trace {
         resource_spans: vec![
-            of(
+            of_service(
                 "shop",
                 vec![
-                    span(1, 0, "GET /order", 0, 500, false),
-                    span(3, 1, "POST\n/pay", 150, 350, true),
+                    span(1, 0, "GET /order", 0, 500),
+                    failing(span(3, 1, "POST\n/pay", 150, 350)),
                 ],
             ),
-            of(
+            of_service(
                 "db",
-                vec![
-                    span(2, 1, "SELECT", 10, 110, false),
-                    span(5, 4, "SELECT", 170, 190, false),
-                ],
+                vec![span(2, 1, "SELECT", 10, 110), span(5, 4, "SELECT", 170, 190)],
             ),
-            of(
+            of_service(
                 "pay",
-                vec![span(4, 3, "POST", 160, 310, true), span(9, 8, "late", 495, 500, false)],
+                vec![failing(span(4, 3, "POST", 160, 310)), span(9, 8, "late", 495, 500)],
             ),
         ],
     };
@@ -209,10 +173,10 @@ fn a_failed_span_has_its_reason_once_and_without_control_characters() {
             }),
             attributes: vec![text("span:failure", "status 500"), text("error.type", "KeyError")],
             events: vec![exception.clone()],
-            ..span(1, 0, "POST", 0, 1, true)
+            ..failing(span(1, 0, "POST", 0, 1))
         };
         let trace = tempopb::Trace {
-            resource_spans: vec![of("todos", vec![failed])],
+            resource_spans: vec![of_service("todos", vec![failed])],
         };
         let printed = tree::print(&trace, PLAIN);
         assert!(
@@ -225,18 +189,18 @@ fn a_failed_span_has_its_reason_once_and_without_control_characters() {
 #[test]
 fn cycles_and_long_chains_are_printed_once() {
     let chain = (1..=60u8)
-        .map(|id| span(id, id - 1, "deep", u64::from(id), 100, false))
+        .map(|id| span(id, id - 1, "deep", u64::from(id), 100))
         .collect();
-    let cycle = vec![span(101, 102, "a", 0, 1, false), span(102, 101, "b", 0, 1, false)];
+    let cycle = vec![span(101, 102, "a", 0, 1), span(102, 101, "b", 0, 1)];
     let trace = tempopb::Trace {
-        resource_spans: vec![of("x", chain), of("y", cycle)],
+        resource_spans: vec![of_service("x", chain), of_service("y", cycle)],
     };
     let printed = tree::print(&trace, PLAIN);
     assert_eq!(printed.lines().count(), 2 + 62, "{printed}");
     assert!(printed.lines().all(|line| line.chars().count() < 200));
     let coloured = tree::print(
         &tempopb::Trace {
-            resource_spans: vec![of("x", vec![span(1, 0, "bad", 0, 1, true)])],
+            resource_spans: vec![of_service("x", vec![failing(span(1, 0, "bad", 0, 1))])],
         },
         Screen {
             has_colour: true,
@@ -299,9 +263,9 @@ TRACE  START                     ROOT SERVICE  MATCH
 
 #[test]
 fn a_running_span_is_drawn_to_the_edge() {
-    let mut job = span(1, 0, "job", 0, 0, false);
+    let mut job = span(1, 0, "job", 0, 0);
     job.end_time_unix_nano = 0;
-    let resource_spans = vec![of("shop", vec![job, span(2, 1, "step", 50, 100, false)])];
+    let resource_spans = vec![of_service("shop", vec![job, span(2, 1, "step", 50, 100)])];
     let printed = tree::print(&tempopb::Trace { resource_spans }, PLAIN);
     let line = printed.lines().find(|line| line.contains("job")).unwrap();
     assert!(line.ends_with(&format!("running  {}", "█".repeat(60))), "{printed}");

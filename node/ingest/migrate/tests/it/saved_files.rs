@@ -8,6 +8,7 @@ use model::otlp;
 use model::proto::Malformed;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use test_spans::json::{attribute, traces};
 use wire::json::Dialect;
 use wire::tempopb::table;
 
@@ -16,16 +17,16 @@ const TRACE: &str = "00000000000000000000000000000abc";
 const SPAN: &str = "00000000000000000000000000000abc 00000000000000de gét 1700000000000001000 1700000000002501000 shop";
 
 fn resource() -> Value {
-    json!({"attributes": [{"key": "service.name", "value": {"stringValue": "shop"}}]})
+    json!({"attributes": [attribute("service.name", "shop")]})
 }
 
-fn span() -> Value {
+fn sample_span() -> Value {
     json!({"traceId": TRACE, "spanId": "00000000000000de", "name": "gét",
         "startTimeUnixNano": "1700000000000001000", "endTimeUnixNano": "1700000000002501000"})
 }
 
 fn otlp_json() -> Value {
-    json!({"resourceSpans": [{"resource": resource(), "scopeSpans": [{"spans": [span()]}]}]})
+    traces("shop", &[sample_span()])
 }
 
 fn protobuf() -> Vec<u8> {
@@ -256,7 +257,7 @@ fn xray_segments_are_read_from_the_query_api_and_alone() {
 fn what_is_left_out_is_reported_and_costs_nothing_else() {
     let line = otlp_json().to_string();
     let mut bad_span = otlp_json();
-    bad_span["resourceSpans"][0]["scopeSpans"][0]["spans"] = json!([{"traceId": "no id"}, span()]);
+    bad_span["resourceSpans"][0]["scopeSpans"][0]["spans"] = json!([{"traceId": "no id"}, sample_span()]);
     let mut damaged = zip(&[("t.json", line.as_bytes())]);
     let at = damaged.len() - 16;
     damaged[at] ^= 1;
@@ -448,7 +449,7 @@ fn spans_are_passed_on_before_their_document_ends() {
 
 /// The start of a resource and its first scope, whose 700 spans are more than memory holds.
 fn large_resource() -> String {
-    let mut large = span();
+    let mut large = sample_span();
     large["traceState"] = json!("x".repeat(100_000));
     format!(
         r#"{{"resourceSpans":[{{"resource":{},"scopeSpans":[{{"spans":[{}"#,
@@ -459,7 +460,7 @@ fn large_resource() -> String {
 
 #[test]
 fn scopes_and_schema_urls_reach_all_the_spans_that_they_follow() {
-    let second = json!({"spans": [span()], "scope": {"name": "second-lib"}});
+    let second = json!({"spans": [sample_span()], "scope": {"name": "second-lib"}});
     let file = large_resource()
         + &format!(
             r#"],"scope":{{"name":"first-lib"}},"schemaUrl":"first-url"}},{second}],"schemaUrl":"outer-url"}}]}}"#

@@ -1,49 +1,27 @@
 //! Tests of both passes against prost's decoder.
 
 use model::weight::{ONE, of_trace_state};
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
-use opentelemetry_proto::tonic::resource::v1::Resource;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, TracesData};
+use opentelemetry_proto::tonic::trace::v1::{Span, TracesData};
 use proptest::prelude::*;
 use prost::Message as _;
+use test_spans::otlp::{self, of_service, text};
 
 use super::*;
 use crate::adaptive::Operation;
 
-fn text(key: &str, value: &str) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue {
-            value: Some(any_value::Value::StringValue(value.to_owned())),
-        }),
-        ..KeyValue::default()
-    }
-}
-
-fn span(trace: u128, start: u64, trace_state: &str) -> Span {
+fn root_of(trace: u128, start: u64, trace_state: &str) -> Span {
     Span {
         trace_id: trace.to_be_bytes().to_vec(),
-        span_id: vec![1; 8],
         name: "GET".to_owned(),
         start_time_unix_nano: start,
         trace_state: trace_state.to_owned(),
-        ..Span::default()
+        ..otlp::span(0, 1)
     }
 }
 
 /// One resource for each list of spans.
 fn request(lists: &[Vec<Span>]) -> Vec<u8> {
-    let resource_spans = lists.iter().map(|spans| ResourceSpans {
-        resource: Some(Resource {
-            attributes: vec![text("service.name", "cart")],
-            ..Resource::default()
-        }),
-        scope_spans: vec![ScopeSpans {
-            spans: spans.clone(),
-            ..ScopeSpans::default()
-        }],
-        ..ResourceSpans::default()
-    });
+    let resource_spans = lists.iter().map(|spans| of_service("cart", spans.clone()));
     let resource_spans = resource_spans.collect();
     TracesData { resource_spans }.encode_to_vec()
 }
@@ -72,7 +50,7 @@ proptest! {
             (1..40_u128, 1..40_u64, prop::sample::select(vec![("", 1), ("a=b", 1), ("ot=th:c;rv:d0000000000000", 4)])), 1..6), 0..6),
     ) {
         let rate_at = |start| [1.0, 0.5, 0.25, 1.0][start as usize / 10];
-        let sent = Vec::from_iter(lists.iter().map(|list| Vec::from_iter(list.iter().map(|(trace, start, (state, _))| span(*trace, *start, state)))));
+        let sent = Vec::from_iter(lists.iter().map(|list| Vec::from_iter(list.iter().map(|(trace, start, (state, _))| root_of(*trace, *start, state)))));
         let (stored, dropped) = ingest(&sampling(&[(10, 0.5), (20, 0.25), (30, 1.0)]), &sent);
         prop_assert!(stored.iter().all(|spans| !spans.is_empty()));
         let kept = Vec::from_iter(lists.iter().flatten().filter(|(trace, start, _)| position(&TraceId(trace.to_be_bytes())) < rate_at(*start)));
@@ -81,14 +59,14 @@ proptest! {
             let weight = of_trace_state(stored.trace_state.as_bytes()).unwrap_or(ONE);
             prop_assert_eq!(weight, of_sender * ONE * (1.0 / rate_at(*start)) as u64);
             prop_assert!(stored.trace_state.ends_with(state));
-            prop_assert_eq!(&stored, &span(*trace, *start, &stored.trace_state));
+            prop_assert_eq!(&stored, &root_of(*trace, *start, &stored.trace_state));
         }
     }
 
     #[test]
     fn a_damaged_request_that_can_be_sampled_can_be_weighted(at in 0..200_usize, byte: u8) {
         let rates = sampling(&[(0, 0.5)]);
-        let mut sent = request(&[Vec::from_iter((1..5).map(|trace| span(trace, 5, "a=b")))]);
+        let mut sent = request(&[Vec::from_iter((1..5).map(|trace| root_of(trace, 5, "a=b")))]);
         let at = at % sent.len();
         sent[at] = byte;
         if let Ok(Some((kept, _))) = rates.sample(&sent) {
@@ -102,11 +80,11 @@ proptest! {
 fn invalid_ids_are_passed_on_and_a_span_without_a_time_has_the_latest_rate() {
     let short = Span {
         trace_id: vec![1; 5],
-        ..span(1, 20, "")
+        ..root_of(1, 20, "")
     };
     let (stored, dropped) = ingest(
         &sampling(&[(10, 1e-5)]),
-        &[vec![short, span(0, 20, ""), span(1, 0, "")]],
+        &[vec![short, root_of(0, 20, ""), root_of(1, 0, "")]],
     );
     assert_eq!((stored[0].len(), dropped), (2, 1));
 }
@@ -126,7 +104,7 @@ fn a_later_rate_changes_only_the_spans_that_start_after_it() {
         (NOW + YEAR, [0.5, 0.1]),
         (u64::MAX, [0.5, 0.1]),
     ] {
-        let sent = Vec::from_iter((1..200).map(|trace| span(trace, start, "")));
+        let sent = Vec::from_iter((1..200).map(|trace| root_of(trace, start, "")));
         for (rates, rate) in [&before, &after].into_iter().zip(expected) {
             let state = if rate < 1.0 {
                 format!("vivace=ingest:{rate}")
@@ -134,7 +112,7 @@ fn a_later_rate_changes_only_the_spans_that_start_after_it() {
                 String::new()
             };
             let kept = (1..200_u128).filter(|trace| position(&TraceId(trace.to_be_bytes())) < rate);
-            let kept = Vec::from_iter(kept.map(|trace| span(trace, start, &state)));
+            let kept = Vec::from_iter(kept.map(|trace| root_of(trace, start, &state)));
             assert_eq!(
                 ingest(rates, std::slice::from_ref(&sent)).0,
                 [kept],
@@ -158,7 +136,7 @@ fn a_rate_is_assumed_only_for_a_silent_root_that_its_sampler_would_have_kept() {
         at_ingest: None,
         strategies: Some(Arc::new([("cart".to_owned(), Arc::new(service))].into())),
     };
-    let root = span(1, 20, "");
+    let root = root_of(1, 20, "");
     let edited = |edit: fn(&mut Span)| {
         let mut span = root.clone();
         edit(&mut span);
@@ -172,9 +150,9 @@ fn a_rate_is_assumed_only_for_a_silent_root_that_its_sampler_would_have_kept() {
     };
     for (sent, trace_state, is_marked) in [
         (root.clone(), "vivace=trace:0.01", true),
-        (span(1, 9, ""), "", false),
-        (span(1 << 62, 20, ""), "", false),
-        (span(1, 20, "ot=th:8"), "ot=th:8", false),
+        (root_of(1, 9, ""), "", false),
+        (root_of(1 << 62, 20, ""), "", false),
+        (root_of(1, 20, "ot=th:8"), "ot=th:8", false),
         (edited(|span| span.parent_span_id = vec![2; 8]), "", false),
         (edited(|span| span.name = "POST".to_owned()), "", false),
         (edited(stating), "vivace=trace:0.5", false),

@@ -1,6 +1,7 @@
 //! Expressions over one span, as written inside `{ }`, `by()` and aggregates.
 
-use super::{Parser, WithHeight, arith_op, compare_op, negated};
+use super::operators::{arith_op, compare_op};
+use super::{Parser, WithHeight, negated};
 use crate::ast::{ArithOp, Expr, LogicOp};
 use crate::error::Result;
 use crate::lex::{Sym, Tok};

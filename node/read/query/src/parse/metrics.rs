@@ -1,6 +1,7 @@
 //! The stages of metrics queries.
 
-use super::{Node, Parser, scalar_compare_op};
+use super::operators::scalar_compare_op;
+use super::{Node, Parser};
 use crate::ast::{FirstStage, Function, ScalarExpr, SecondStage};
 use crate::error::Result;
 use crate::field::Type;

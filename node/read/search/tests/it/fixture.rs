@@ -12,7 +12,6 @@ use object_store::ObjectStore;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use prost::Message;
@@ -43,6 +42,7 @@ use shard::read::blocks::Blocks;
 use shard::read::column_cache::ColumnCache;
 use shard::store::Store;
 use shard::store::circuit_breaker::CircuitBreakerReader;
+pub(crate) use test_spans::otlp::text;
 use wire::frame::{BatchHash, EntryBuilder};
 use wire::ingest::{IngestLimits, scan};
 
@@ -534,17 +534,6 @@ pub(crate) fn metrics_plan(query: &str, intervals: Intervals) -> MetricsPlan {
 
 pub(crate) fn trace_id(trace: u8) -> model::TraceId {
     model::TraceId([trace + 1; 16])
-}
-
-pub(crate) fn text(key: &str, value: String) -> KeyValue {
-    let value = Some(AnyValue {
-        value: Some(any_value::Value::StringValue(value)),
-    });
-    KeyValue {
-        key: key.into(),
-        value,
-        ..Default::default()
-    }
 }
 
 /// A span that is fully determined by the arguments.

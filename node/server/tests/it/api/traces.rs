@@ -7,21 +7,13 @@ use bytes::Bytes;
 use prost::Message as _;
 use query::source::TimeRange;
 use serde_json::{Value, json};
+use test_spans::tempo::text;
 use wire::tempopb;
-use wire::tempopb::common::v1::{AnyValue, KeyValue, Resource, any_value};
+use wire::tempopb::common::v1::{KeyValue, Resource};
 use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Span};
 
 use super::{PROTOBUF, SECOND, found};
 use crate::test_server::{open, unread};
-
-fn text(key: &str, value: &str) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue {
-            value: Some(any_value::Value::StringValue(value.to_owned())),
-        }),
-    }
-}
 
 /// A trace with spans of one scope, in the form that trace assembly returns: with every field that clients rely on.
 fn trace_of(resource: Vec<KeyValue>, spans: impl IntoIterator<Item = Span>) -> Bytes {

@@ -1,11 +1,12 @@
 //! The writes of the reader with a view: spans under the ids of foreign ones, and the outlines themselves.
 
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged, traces};
 
 use super::TEAM;
 use super::spans::{FIRST_REQUEST, SECRET};
 use crate::cluster::{Member, http_client};
-use crate::parts_and_links::{attribute, get, merged, post, send, traces};
+use crate::parts_and_links::{get, post, send};
 
 /// The number of forged spans, each in a trace of its own.
 pub(super) const SPANS: u64 = 10;

@@ -8,6 +8,7 @@ use prost::Message as _;
 use remote_clusters::Question;
 use remote_clusters::protocol::{PATH as FORWARDED, question};
 use serde_json::{Value, json};
+use test_spans::json::traces;
 use wire::tempopb;
 
 use super::draw;
@@ -168,7 +169,7 @@ pub(super) fn all(runner: &mut TestRunner, now: u64) -> Vec<Ask> {
     all.extend([
         changes(now),
         Ask::get("/api/search", &[("q", "{ }"), ("explain", "true")]),
-        Ask::post("/api/file", crate::parts_and_links::traces("a", &[span])),
+        Ask::post("/api/file", traces("a", &[span])),
         Ask::post(
             "/api/retention/try",
             json!({"erase": [format!("{{ .{SECRET} != nil }}")]}),

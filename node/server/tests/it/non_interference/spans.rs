@@ -3,9 +3,9 @@
 use model::Value as Attribute;
 use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
+use test_spans::json::{attribute, merged};
 
 use super::draw;
-use crate::parts_and_links::{attribute, merged};
 use crate::random::any_spans;
 use crate::spans::Span;
 

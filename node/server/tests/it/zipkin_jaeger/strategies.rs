@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 use settings::TokenDigest;
+use test_spans::json::span;
 
 use super::{JSON, Node, STRATEGY, start, status_and_text, until};
 use crate::live_limits::now_unix_nanos;
-use crate::migration::span;
 use crate::test_server::{framed, grpc_call};
 
 const GRANTS: [(&str, &str); 5] = [

@@ -4,18 +4,8 @@ use crate::support::*;
 use block::trace_index::{BLOCKS_MAX, TraceIndexWriter};
 use block::{AttributeKey, Columns, Kind, format};
 use model::{SpanTable, TraceId, ValueType};
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
-
-fn text(key: &str, value: &str) -> KeyValue {
-    let value = Some(AnyValue {
-        value: Some(Value::StringValue(value.into())),
-    });
-    KeyValue {
-        key: key.into(),
-        value,
-        ..Default::default()
-    }
-}
+use opentelemetry_proto::tonic::common::v1::KeyValue;
+use test_spans::otlp::text;
 
 /// `n` spans, each with the attributes that `attributes` returns for its index.
 fn spans_with(n: usize, attributes: impl Fn(usize) -> Vec<KeyValue>) -> SpanTable {
@@ -71,7 +61,7 @@ fn only_the_64_most_frequent_attributes_get_columns() {
 fn only_few_values_are_listed() {
     let key = AttributeKey::new(b"k", ValueType::String);
     for (values, is_listed) in [(255, true), (256, true), (257, false)] {
-        let table = spans_with(600, |i| vec![text("k", &format!("value-{}", i % values))]);
+        let table = spans_with(600, |i| vec![text("k", format!("value-{}", i % values))]);
         let (bytes, block) = write(&[(&tenant("t"), &[&table])]);
         let opened = open(&bytes, &block, 0).unwrap();
         let entry = opened.index().catalogue_entry(&key).unwrap().1;
@@ -97,7 +87,7 @@ fn keys_beyond_the_catalogue_are_still_found() {
             let half = &mut spans[first..][..1_000];
             for (i, owned) in half.iter_mut().enumerate() {
                 let own = numbers.clone().filter(|k| k % 1_000 == i);
-                owned.span.attributes = own.map(|k| text(&key(k), &format!("value-{k}"))).collect();
+                owned.span.attributes = own.map(|k| text(&key(k), format!("value-{k}"))).collect();
             }
             table(half)
         });

@@ -2,21 +2,10 @@
 
 use crate::support::*;
 use block::{Block, BlockSummary, Columns, MergeOptions, merge, rewrite};
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
 use opentelemetry_proto::tonic::trace::v1::span::Event;
 use proptest::prelude::*;
 use prost::Message as _;
-
-fn text(key: &str, value: &str) -> KeyValue {
-    let value = Some(AnyValue {
-        value: Some(Value::StringValue(value.into())),
-    });
-    KeyValue {
-        key: key.into(),
-        value,
-        ..Default::default()
-    }
-}
+use test_spans::otlp::text;
 
 /// Hex digits that no other seed shares.
 fn noise(seed: usize, bytes: usize) -> String {
@@ -77,7 +66,7 @@ fn a_run_of_200_steps_takes_little_more_than_its_distinct_text() {
 
 #[test]
 fn row_groups_are_bounded_by_the_expanded_messages() {
-    let (mut spans, prompt) = (sample_spans(40), text("input.value", &noise(0, 1 << 20)));
+    let (mut spans, prompt) = (sample_spans(40), text("input.value", noise(0, 1 << 20)));
     spans
         .iter_mut()
         .for_each(|one| one.span.attributes.push(prompt.clone()));
@@ -95,7 +84,7 @@ fn row_groups_are_bounded_by_the_expanded_messages() {
 fn a_merge_takes_fewer_rows_at_a_time_if_their_messages_are_distinct() {
     let mut spans = sample_spans(120);
     for (at, Owned { span, .. }) in spans.iter_mut().enumerate() {
-        span.attributes.push(text("input.value", &noise(at, 50_000)));
+        span.attributes.push(text("input.value", noise(at, 50_000)));
     }
     let merged = wait(merge(&[flushed(&spans)], Vec::new(), MergeOptions { batch_rows: 1 })).unwrap();
     assert!(holds(&merged, &spans));
@@ -106,7 +95,7 @@ fn a_merge_takes_fewer_rows_at_a_time_if_their_messages_are_distinct() {
 fn a_page_that_compresses_enormously_stays_readable() {
     let (mut spans, long) = (sample_spans(40), "x".repeat(2 << 20));
     for (at, Owned { span, .. }) in spans.iter_mut().enumerate() {
-        span.attributes = vec![text("body", &format!("{at}{long}"))];
+        span.attributes = vec![text("body", format!("{at}{long}"))];
     }
     assert!(holds(&write(&[(&tenant("t"), &[&table(&spans)])]), &spans));
 }
@@ -120,7 +109,7 @@ proptest! {
     ) {
         let mut spans = sample_spans(added.len());
         for (Owned { span, .. }, (bytes, [in_span, in_event, has_other], others)) in spans.iter_mut().zip(added) {
-            let prompt = text("gen_ai.input.messages", &noise(0, bytes));
+            let prompt = text("gen_ai.input.messages", noise(0, bytes));
             let event = |name: &str| Event { name: name.into(), attributes: vec![prompt.clone()], ..Event::default() };
             span.events.extend(in_event.then(|| event("gen_ai.choice")));
             span.events.extend(has_other.then(|| event("other")));

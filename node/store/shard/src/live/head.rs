@@ -527,23 +527,16 @@ mod tests {
     use std::sync::Barrier;
     use std::sync::atomic::AtomicBool;
 
-    use model::proto;
+    use test_spans::otlp::encoded_span;
 
     use super::*;
     use crate::live::span_counter::RowsToCount;
-
-    fn span(trace: u8, id: u8) -> Vec<u8> {
-        let mut out = Vec::new();
-        proto::write_bytes(&mut out, 1, &[trace; 16]);
-        proto::write_bytes(&mut out, 2, &[id; 8]);
-        out
-    }
 
     fn append(head: &Head, index: u64, tenant: &str, ids: &[u8]) {
         let tenant = TenantId::new(tenant).unwrap();
         head.append(LogIndex(index), &tenant, None, |table| {
             for id in ids {
-                table.append(0, 0, &span(1, *id)).unwrap();
+                table.append(0, 0, &encoded_span(*id, "")).unwrap();
             }
             Ok::<_, Infallible>(())
         })
@@ -618,7 +611,7 @@ mod tests {
                 while head.dropped_to() < LogIndex(1) {
                     std::thread::yield_now();
                 }
-                table.append(0, 0, &span(1, 2))
+                table.append(0, 0, &encoded_span(2, ""))
             });
             appended.unwrap();
         });
@@ -658,7 +651,7 @@ mod tests {
         let shared_counter: Arc<dyn SpanCounter> = Arc::<SlowCounter>::clone(&counter);
         let head = Head::default().counted_by(shared_counter);
         let tenant = TenantId::new("a").unwrap();
-        let fill = |table: &mut SpanTable| table.append(0, 0, &span(1, 1));
+        let fill = |table: &mut SpanTable| table.append(0, 0, &encoded_span(1, ""));
         head.append(LogIndex(1), &tenant, Some(Duration::ZERO), fill).unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| head.count_spans());

@@ -16,7 +16,7 @@ fn count_limits() -> Vec<(MakeSpan, Rejection)> {
             |n| Span {
                 attributes: attributes(n),
                 dropped_attributes_count: 4,
-                ..span()
+                ..span(1, 2)
             },
             Rejection::Attributes,
         ),
@@ -26,7 +26,7 @@ fn count_limits() -> Vec<(MakeSpan, Rejection)> {
                     attributes: attributes(n),
                     ..Event::default()
                 }],
-                ..span()
+                ..span(1, 2)
             },
             Rejection::Attributes,
         ),
@@ -36,14 +36,14 @@ fn count_limits() -> Vec<(MakeSpan, Rejection)> {
                     attributes: attributes(n),
                     ..Link::default()
                 }],
-                ..span()
+                ..span(1, 2)
             },
             Rejection::Attributes,
         ),
         (
             |n| Span {
                 events: vec![Event::default(); n],
-                ..span()
+                ..span(1, 2)
             },
             Rejection::Events,
         ),
@@ -56,7 +56,7 @@ fn count_limits() -> Vec<(MakeSpan, Rejection)> {
                     };
                     n
                 ],
-                ..span()
+                ..span(1, 2)
             },
             Rejection::Links,
         ),
@@ -150,7 +150,7 @@ fn keys_and_values_are_limited_in_spans_events_and_links() {
         |attribute| Span {
             attributes: vec![attribute],
             trace_state: "t".repeat(50),
-            ..span()
+            ..span(1, 2)
         },
         |attribute| Span {
             events: vec![Event {
@@ -158,7 +158,7 @@ fn keys_and_values_are_limited_in_spans_events_and_links() {
                 name: "n".repeat(50),
                 ..Event::default()
             }],
-            ..span()
+            ..span(1, 2)
         },
         |attribute| Span {
             links: vec![Link {
@@ -166,7 +166,7 @@ fn keys_and_values_are_limited_in_spans_events_and_links() {
                 trace_id: vec![3; 16],
                 ..Link::default()
             }],
-            ..span()
+            ..span(1, 2)
         },
     ];
     for (within, beyond, kept, reason) in cases {
@@ -199,7 +199,13 @@ fn a_truncated_value_keeps_both_ends_around_a_marker() {
     };
     for (sent, kept) in [("x".repeat(81_234), "x"), ("ö".repeat(40_617), "ö")] {
         let attributes = vec![pair("exception.stacktrace", text(sent))];
-        let (stored, outcome) = ingest(Span { attributes, ..span() }, &limits);
+        let (stored, outcome) = ingest(
+            Span {
+                attributes,
+                ..span(1, 2)
+            },
+            &limits,
+        );
         let note = "… [cut: 81,234 bytes, limit attribute_value_bytes_max 200] …";
         let repeats = (200 - note.len()) / kept.len();
         let expected = format!("{}{note}{}", kept.repeat(repeats.div_ceil(2)), kept.repeat(repeats / 2));
@@ -228,7 +234,7 @@ fn an_oversized_span_has_its_values_truncated_before_it_is_rejected() {
         Span {
             events: (0..times).map(|_| event()).collect(),
             attributes: vec![pair("short", text("kept"))],
-            ..span()
+            ..span(1, 2)
         }
     };
     let (stored, outcome) = ingest(failed(3, 30_000), &limits);
@@ -279,11 +285,11 @@ fn rejections_name_their_limit() {
     };
     let recent = || Span {
         start_time_unix_nano: limits.received_unix_nanos,
-        ..span()
+        ..span(1, 2)
     };
     let many = || (0..4).map(|n| pair(&n.to_string(), text("v"))).collect();
     let cases = [
-        (span(), "span is older than the retention, limit retention 14d"),
+        (span(1, 2), "span is older than the retention, limit retention 14d"),
         (
             Span {
                 attributes: many(),
@@ -331,7 +337,7 @@ fn rejections_name_their_limit() {
 fn resources_and_scopes_have_the_limits_of_spans() {
     let make = |value: &str| {
         let attributes = vec![pair("k", text(value))];
-        let mut request = request(vec![span(), span()]);
+        let mut request = request(vec![span(1, 2), span(1, 2)]);
         request.resource_spans[0].resource = Some(Resource {
             attributes: attributes.clone(),
             ..Resource::default()
@@ -375,7 +381,7 @@ fn resources_and_scopes_have_the_limits_of_spans() {
 fn the_size_of_spans_and_scopes_is_limited() {
     let sized = |length: usize| Span {
         name: "n".repeat(length),
-        ..span()
+        ..span(1, 2)
     };
     let overhead = sized(200).encoded_len() - 200;
     for (length, accepted) in [(999, true), (1000, true), (1001, false)] {
@@ -387,7 +393,7 @@ fn the_size_of_spans_and_scopes_is_limited() {
         assert_eq!(stored.is_some(), accepted);
         assert_eq!(outcome.first_rejection, (!accepted).then_some(Rejection::SpanBytes));
 
-        let mut request = request(vec![span()]);
+        let mut request = request(vec![span(1, 2)]);
         let scope = InstrumentationScope {
             name: "n".repeat(length - 3),
             ..InstrumentationScope::default()
@@ -427,7 +433,7 @@ fn nesting_and_the_number_of_values_are_limited() {
         }
         body_of(vec![Span {
             attributes: vec![pair("k", value)],
-            ..span()
+            ..span(1, 2)
         }])
     };
     for (depth, accepted) in [
@@ -446,7 +452,10 @@ fn nesting_and_the_number_of_values_are_limited() {
     }
     for (nodes, accepted) in [(99, true), (100, true), (101, false)] {
         let attributes = (0..nodes).map(|_| pair("k", Value::IntValue(1))).collect();
-        let body = body_of(vec![Span { attributes, ..span() }]);
+        let body = body_of(vec![Span {
+            attributes,
+            ..span(1, 2)
+        }]);
         let limits = IngestLimits {
             nodes_max: 100,
             ..IngestLimits::default()
@@ -463,7 +472,10 @@ fn nesting_and_the_number_of_values_are_limited() {
 fn the_refusal_of_too_many_values_names_the_limits() {
     let values = vec![Default::default(); 2_000_000];
     let attributes = vec![pair("k", Value::ArrayValue(ArrayValue { values }))];
-    let body = body_of(vec![Span { attributes, ..span() }]);
+    let body = body_of(vec![Span {
+        attributes,
+        ..span(1, 2)
+    }]);
     let text = scan(&body, &IngestLimits::default(), one_shard)
         .map(drop)
         .unwrap_err()
@@ -542,9 +554,15 @@ fn numbered_keys_are_dropped_first_and_from_the_middle() {
         ("m.0 a b c d", "a b c", 2),
     ] {
         let attributes = pairs(sent);
-        let stored = ingest(Span { attributes, ..span() }, &small_limits(Oversize::Truncate))
-            .0
-            .unwrap();
+        let stored = ingest(
+            Span {
+                attributes,
+                ..span(1, 2)
+            },
+            &small_limits(Oversize::Truncate),
+        )
+        .0
+        .unwrap();
         assert_eq!(
             (stored.attributes, stored.dropped_attributes_count),
             (pairs(kept), dropped)
@@ -556,7 +574,7 @@ fn numbered_keys_are_dropped_first_and_from_the_middle() {
 fn a_span_of_megabytes_is_whole_in_a_part_of_its_own() {
     let spans = [900_000, 900_000, 2_000_000, 2_000_000].map(|bytes| Span {
         attributes: vec![pair("k", text("x".repeat(bytes)))],
-        ..span()
+        ..span(1, 2)
     });
     let body = body_of(spans.into());
     let scan = scan(&body, &IngestLimits::default(), one_shard).unwrap();

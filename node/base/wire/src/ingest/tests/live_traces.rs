@@ -190,7 +190,7 @@ fn long_values_are_truncated_once_a_trace_is_half_full() {
     let with_value = |id: u8, bytes: usize| Span {
         span_id: vec![id; 8],
         attributes: vec![pair("gen_ai.input.messages", text("x".repeat(bytes)))],
-        ..span()
+        ..span(1, 2)
     };
     let limits = TraceLimits {
         bytes_max: 100_000,
@@ -233,7 +233,10 @@ fn deferred_messages_are_cut_only_once_the_head_has_found_the_trace_half_full() 
         ("other", 49_000, 1),
     ] {
         let attributes = vec![pair(key, text("x".repeat(20_000)))];
-        let (sub_batch, _) = sub_batch_of(vec![Span { attributes, ..span() }]);
+        let (sub_batch, _) = sub_batch_of(vec![Span {
+            attributes,
+            ..span(1, 2)
+        }]);
         let live = |_: &[TraceId]| vec![TraceSize { bytes, spans: 1 }];
         let limited = sub_batch.limit_traces_deferring_messages(&limits, &IngestLimits::default(), live);
         assert_eq!(limited.unwrap().excess.values, cut, "{key} {bytes}");

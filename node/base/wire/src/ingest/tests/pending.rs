@@ -11,7 +11,7 @@ fn pending(span_type: &str, real_parent: &str) -> Span {
             pair("logfire.span_type", text(span_type)),
             pair("logfire.pending_parent_id", text(real_parent)),
         ],
-        ..span()
+        ..span(1, 2)
     }
 }
 
@@ -23,7 +23,7 @@ fn a_pending_span_is_stored_as_its_running_span() {
             span_id: vec![3; 8],
             parent_span_id,
             attributes: vec![pair("logfire.msg", text("job"))],
-            ..span()
+            ..span(1, 2)
         };
         assert_eq!(kept, Some(running));
         assert_eq!(outcome.partial_success(&IngestLimits::default()), None);

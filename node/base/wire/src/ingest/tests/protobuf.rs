@@ -28,7 +28,7 @@ fn a_resource_or_scope_in_pieces_is_merged() {
         out
     };
     let message = |number: u32, message: &dyn Fn() -> Vec<u8>| field(number, &message());
-    let spans = message(2, &|| span().encode_to_vec());
+    let spans = message(2, &|| span(1, 2).encode_to_vec());
     let scope_spans = [
         message(1, &|| named.encode_to_vec()),
         spans,
@@ -98,7 +98,7 @@ fn a_duplicate_field_is_validated_and_merged_by_protobuf_rules() {
     let first = Span {
         trace_state: "a=1".into(),
         status: Some(status("it broke", 0)),
-        ..span()
+        ..span(1, 2)
     };
     let key_with = |rest: &[u8]| field(9, &[&field(1, b"k")[..], rest].concat());
     let rows: [(&str, Vec<u8>, bool); 10] = [
@@ -160,7 +160,7 @@ fn a_duplicate_field_is_validated_and_merged_by_protobuf_rules() {
 #[test]
 fn an_invalid_string_is_overridden_by_a_valid_duplicate() {
     let again = |number: u32| {
-        let mut bytes = span().encode_to_vec();
+        let mut bytes = span(1, 2).encode_to_vec();
         model::proto::write_bytes(&mut bytes, number, b"\xff");
         model::proto::write_bytes(&mut bytes, number, b"good");
         // ScopeSpans.spans, ResourceSpans.scope_spans, and the request's resource_spans.
@@ -188,7 +188,7 @@ fn a_duplicate_schema_url_or_resource_is_validated() {
         model::proto::write_bytes(&mut out, number, bytes);
         out
     };
-    let scope_spans = field(2, &field(2, &span().encode_to_vec()));
+    let scope_spans = field(2, &field(2, &span(1, 2).encode_to_vec()));
     let rows: [(&str, Vec<u8>); 3] = [
         ("a good one, twice", [field(3, b"a"), field(3, b"b")].concat()),
         // Together the pieces would be an attribute without a key.
@@ -206,7 +206,7 @@ fn a_duplicate_schema_url_or_resource_is_validated() {
             field(1, &[&scope_spans[..], &suffix].concat()),
             field(
                 1,
-                &field(2, &[&field(2, &span().encode_to_vec())[..], &suffix].concat()),
+                &field(2, &[&field(2, &span(1, 2).encode_to_vec())[..], &suffix].concat()),
             ),
         ] {
             let reference = ExportTraceServiceRequest::decode(&body[..]);
@@ -267,7 +267,7 @@ fn every_field() -> ExportTraceServiceRequest {
             message: "m".into(),
             code: 2,
         }),
-        ..span()
+        ..span(1, 2)
     };
     let mut request = request(vec![span]);
     let resource_spans = &mut request.resource_spans[0];
@@ -350,9 +350,9 @@ proptest! {
         let last = Vec::from_iter(last.map(|(_, pair)| pair.clone()));
         let limits = IngestLimits { attributes_max: last.len(), oversize: Oversize::Reject, ..IngestLimits::default() };
         for with in [
-            |attributes| Span { attributes, ..span() },
-            |attributes| Span { events: vec![Event { attributes, ..Event::default() }], ..span() },
-            |attributes| Span { links: vec![Link { attributes, ..Link::default() }], ..span() },
+            |attributes| Span { attributes, ..span(1, 2) },
+            |attributes| Span { events: vec![Event { attributes, ..Event::default() }], ..span(1, 2) },
+            |attributes| Span { links: vec![Link { attributes, ..Link::default() }], ..span(1, 2) },
         ] {
             let (kept, outcome) = ingest(with(sent.clone()), &limits);
             prop_assert_eq!((kept, outcome.partial_success(&limits)), (Some(with(last.clone())), None));

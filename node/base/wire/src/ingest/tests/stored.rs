@@ -62,7 +62,7 @@ fn every_span_of_a_realistic_request_is_stored_unchanged() {
 fn equal_resources_are_kept_once_and_absent_is_not_empty() {
     let of = |resource: Option<Resource>, url: &str| {
         let scope_spans = ScopeSpans {
-            spans: vec![span()],
+            spans: vec![span(1, 2)],
             ..ScopeSpans::default()
         };
         ResourceSpans {
@@ -100,7 +100,7 @@ fn an_invalid_id_rejects_only_its_span() {
     let with = |trace_id: &[u8], span_id: &[u8]| Span {
         trace_id: trace_id.to_vec(),
         span_id: span_id.to_vec(),
-        ..span()
+        ..span(1, 2)
     };
     let cases = [
         (with(&[1; 15], &[2; 8]), Some(Rejection::TraceId)),
@@ -151,7 +151,7 @@ fn unusual_times_are_kept_and_only_old_spans_are_rejected() {
         let sent = Span {
             start_time_unix_nano: start,
             end_time_unix_nano: end,
-            ..span()
+            ..span(1, 2)
         };
         let (stored, outcome) = ingest(sent.clone(), &limits);
         assert_eq!(stored, accepted.then_some(sent), "{start} {end}");
@@ -161,7 +161,7 @@ fn unusual_times_are_kept_and_only_old_spans_are_rejected() {
         [7, 0, 9]
             .map(|start| Span {
                 start_time_unix_nano: start,
-                ..span()
+                ..span(1, 2)
             })
             .to_vec(),
     );
@@ -222,7 +222,7 @@ fn a_rejected_resource_or_scope_rejects_only_its_own_spans() {
     let numbered = |n: u8| Span {
         span_id: vec![n; 8],
         attributes: vec![pair("k", text("v")), pair("l", text("v"))],
-        ..span()
+        ..span(1, 2)
     };
     let scoped = |attributes, spans: &[u8]| ScopeSpans {
         scope: Some(InstrumentationScope {

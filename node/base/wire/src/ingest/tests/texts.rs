@@ -12,19 +12,19 @@ fn between_valid_spans(marked: Span) -> ExportTraceServiceRequest {
         span_id: vec![id; 8],
         name: "innocent".into(),
         attributes: vec![pair("k", text("värde"))],
-        ..span()
+        ..span(1, 2)
     };
     request(vec![valid_span(7), marked, valid_span(9)])
 }
 
 fn of_resource(resource: Resource) -> ExportTraceServiceRequest {
-    let mut request = between_valid_spans(span());
+    let mut request = between_valid_spans(span(1, 2));
     request.resource_spans[0].resource = Some(resource);
     request
 }
 
 fn of_scope(scope: InstrumentationScope) -> ExportTraceServiceRequest {
-    let mut request = between_valid_spans(span());
+    let mut request = between_valid_spans(span(1, 2));
     request.resource_spans[0].scope_spans[0].scope = Some(scope);
     request
 }
@@ -32,21 +32,21 @@ fn of_scope(scope: InstrumentationScope) -> ExportTraceServiceRequest {
 fn of_attribute(attribute: KeyValue) -> ExportTraceServiceRequest {
     between_valid_spans(Span {
         attributes: vec![pair("before", text("b")), attribute, pair("after", text("a"))],
-        ..span()
+        ..span(1, 2)
     })
 }
 
 fn of_event(event: Event) -> ExportTraceServiceRequest {
     between_valid_spans(Span {
         events: vec![Event::default(), event],
-        ..span()
+        ..span(1, 2)
     })
 }
 
 fn of_link(link: Link) -> ExportTraceServiceRequest {
     between_valid_spans(Span {
         links: vec![link, Link::default()],
-        ..span()
+        ..span(1, 2)
     })
 }
 
@@ -74,13 +74,13 @@ const STRING_FIELDS: [(&str, StringField); 26] = [
     ("span name", |marked| {
         between_valid_spans(Span {
             name: marked.into(),
-            ..span()
+            ..span(1, 2)
         })
     }),
     ("span trace state", |marked| {
         between_valid_spans(Span {
             trace_state: marked.into(),
-            ..span()
+            ..span(1, 2)
         })
     }),
     ("status message", |marked| {
@@ -89,7 +89,7 @@ const STRING_FIELDS: [(&str, StringField); 26] = [
                 message: marked.into(),
                 code: 2,
             }),
-            ..span()
+            ..span(1, 2)
         })
     }),
     ("key", |marked| of_attribute(pair(marked, text("v")))),
@@ -195,12 +195,12 @@ const STRING_FIELDS: [(&str, StringField); 26] = [
         })
     }),
     ("schema url of the resource", |marked| {
-        let mut request = between_valid_spans(span());
+        let mut request = between_valid_spans(span(1, 2));
         request.resource_spans[0].schema_url = marked.into();
         request
     }),
     ("schema url of the scope", |marked| {
-        let mut request = between_valid_spans(span());
+        let mut request = between_valid_spans(span(1, 2));
         request.resource_spans[0].scope_spans[0].schema_url = marked.into();
         request
     }),

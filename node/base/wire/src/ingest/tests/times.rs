@@ -14,7 +14,7 @@ fn stored_times(spans: &[Times], received_unix_nanos: u64) -> (Vec<Times>, Outco
         span_id: vec![id; 8],
         start_time_unix_nano: *start,
         end_time_unix_nano: *end,
-        ..span()
+        ..span(1, 2)
     });
     let body = body_of(spans.collect());
     let limits = IngestLimits {
@@ -81,7 +81,7 @@ fn a_part_without_a_time_gets_a_start_but_no_end() {
     let untimed = |name: &str| Span {
         name: name.into(),
         start_time_unix_nano: 0,
-        ..span()
+        ..span(1, 2)
     };
     let mut with_zero_end = untimed("op").encode_to_vec();
     model::proto::write_fixed64(&mut with_zero_end, otlp::span_field::END, 0);

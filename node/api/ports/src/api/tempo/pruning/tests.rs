@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Status};
+use test_spans::tempo::{self, MILLI, START, failed, text, with};
 
 use super::patterns::PATTERNS_MAX;
 use super::*;
@@ -12,60 +12,13 @@ fn pruning(group_by: &str, spans_min: i64, parent_levels: i64) -> Pruning {
     Pruning::new(Some(group_by), Some(spans_min), Some(parent_levels)).unwrap()
 }
 
-fn text(key: &str, value: &str) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue {
-            value: Some(Value::StringValue(value.to_owned())),
-        }),
-    }
-}
-
 /// A span that lasts `millis` and starts at `id` milliseconds.
-fn span(id: u8, parent: u8, name: &str, millis: u64) -> Span {
-    let id_of = |id: u8| {
-        if id == 0 {
-            Vec::new()
-        } else {
-            vec![0, 0, 0, 0, 0, 0, 0, id]
-        }
-    };
-    let start = u64::from(id) * 1_000_000;
-    Span {
-        trace_id: vec![7; 16],
-        span_id: id_of(id),
-        parent_span_id: id_of(parent),
-        name: name.to_owned(),
-        start_time_unix_nano: start,
-        end_time_unix_nano: start + millis * 1_000_000,
-        ..Span::default()
-    }
-}
-
-fn failed(mut span: Span) -> Span {
-    span.status = Some(Status {
-        code: 2,
-        message: String::new(),
-    });
-    span
-}
-
-fn with(mut span: Span, key: &str, value: &str) -> Span {
-    span.attributes.push(text(key, value));
-    span
+fn lasting(id: u8, parent: u8, name: &str, millis: u64) -> Span {
+    tempo::span(id, parent, name, id.into(), u64::from(id) + millis)
 }
 
 fn trace(spans: Vec<Span>) -> Trace {
-    let scope = ScopeSpans {
-        spans,
-        ..ScopeSpans::default()
-    };
-    Trace {
-        resource_spans: vec![ResourceSpans {
-            scope_spans: vec![scope],
-            ..ResourceSpans::default()
-        }],
-    }
+    tempo::trace(&[("shop", spans)])
 }
 
 fn attribute<'a>(span: &'a Span, name: &str) -> Option<&'a Value> {
@@ -117,8 +70,8 @@ fn pruned(pruning: &Pruning, spans: Vec<Span>) -> String {
 
 #[test]
 fn a_running_span_is_never_folded() {
-    let mut spans = vec![span(1, 0, "root", 9)];
-    spans.extend((2..6).map(|id| span(id, 1, "step", 1)));
+    let mut spans = vec![lasting(1, 0, "root", 9)];
+    spans.extend((2..6).map(|id| lasting(id, 1, "step", 1)));
     spans[1].end_time_unix_nano = 0;
     assert_eq!(pruned(&pruning("", 2, 0), spans), "root(step, step x3)");
 }
@@ -126,20 +79,20 @@ fn a_running_span_is_never_folded() {
 #[test]
 fn similar_leaves_become_a_summary_with_count_and_durations() {
     let mut trace = trace(vec![
-        span(1, 0, "root", 400),
-        span(2, 1, "SELECT", 5),
-        with(span(3, 1, "SELECT", 150), "db.rows", "most"),
-        span(4, 1, "SELECT", 15),
-        span(5, 1, "SELECT", 25),
-        span(6, 1, "SELECT", 75),
-        span(7, 1, "INSERT", 9),
+        lasting(1, 0, "root", 400),
+        lasting(2, 1, "SELECT", 5),
+        with(lasting(3, 1, "SELECT", 150), text("db.rows", "most")),
+        lasting(4, 1, "SELECT", 15),
+        lasting(5, 1, "SELECT", 25),
+        lasting(6, 1, "SELECT", 75),
+        lasting(7, 1, "INSERT", 9),
     ]);
     assert_eq!(Pruning::new(None, None, None).unwrap().apply(&mut trace), Pruned::Here);
     assert_eq!(render(&trace), "root(INSERT, SELECT x5)");
     let summary = spans(&trace).find(|span| count(span).is_some()).unwrap();
     assert_eq!(
         (summary.start_time_unix_nano, summary.end_time_unix_nano),
-        (2_000_000, 153_000_000),
+        (START + 2 * MILLI, START + 153 * MILLI),
         "the summary covers all spans of its group"
     );
     assert!(spans(&trace).filter(|span| span.span_id == summary.span_id).count() == 1 && summary.span_id.len() == 8);
@@ -169,12 +122,12 @@ fn similar_leaves_become_a_summary_with_count_and_durations() {
 fn spans_are_grouped_only_if_their_keys_are_equal() {
     let of = |change: fn(Span) -> Span| {
         let leaves = [
-            span(2, 1, "a", 1),
-            span(3, 1, "a", 1),
-            change(span(4, 1, "a", 1)),
-            change(span(5, 1, "a", 1)),
+            lasting(2, 1, "a", 1),
+            lasting(3, 1, "a", 1),
+            change(lasting(4, 1, "a", 1)),
+            change(lasting(5, 1, "a", 1)),
         ];
-        let spans = [span(1, 0, "root", 9)].into_iter().chain(leaves).collect();
+        let spans = [lasting(1, 0, "root", 9)].into_iter().chain(leaves).collect();
         pruned(&pruning("db.*, http.method", 2, 0), spans)
     };
     assert_eq!(of(|span| span), "root(a x4)");
@@ -188,15 +141,15 @@ fn spans_are_grouped_only_if_their_keys_are_equal() {
         }),
         apart
     );
-    assert_eq!(of(|span| with(span, "db.name", "x")), apart);
-    assert_eq!(of(|span| with(span, "http.method", "GET")), apart);
+    assert_eq!(of(|span| with(span, text("db.name", "x"))), apart);
+    assert_eq!(of(|span| with(span, text("http.method", "GET"))), apart);
     assert_eq!(
-        of(|span| with(span, "http.methods", "GET")),
+        of(|span| with(span, text("http.methods", "GET"))),
         "root(a x4)",
         "a pattern matches the whole name"
     );
     assert_eq!(
-        of(|span| with(span, "peer", "x")),
+        of(|span| with(span, text("peer", "x"))),
         "root(a x4)",
         "other attributes are ignored"
     );
@@ -205,8 +158,8 @@ fn spans_are_grouped_only_if_their_keys_are_equal() {
 #[test]
 fn groups_below_min_spans_are_not_folded() {
     let of = |leaves: u8, spans_min: Option<i64>| {
-        let leaves = (2..2 + leaves).map(|id| span(id, 1, "a", 1));
-        let spans = [span(1, 0, "root", 9)].into_iter().chain(leaves).collect();
+        let leaves = (2..2 + leaves).map(|id| lasting(id, 1, "a", 1));
+        let spans = [lasting(1, 0, "root", 9)].into_iter().chain(leaves).collect();
         pruned(&Pruning::new(None, spans_min, None).unwrap(), spans)
     };
     assert_eq!(of(4, None), "root(a, a, a, a)");
@@ -219,15 +172,15 @@ fn groups_below_min_spans_are_not_folded() {
 #[test]
 fn parents_whose_children_are_all_folded_are_folded_level_by_level() {
     let tree = || {
-        let mut spans = vec![span(1, 0, "root", 90)];
+        let mut spans = vec![lasting(1, 0, "root", 90)];
         for at in 0..4 {
-            spans.push(span(10 + at, 1, "batch", 20));
-            spans.push(span(20 + at, 10 + at, "handler", 10));
-            spans.push(span(30 + at, 20 + at, "SELECT", 1));
+            spans.push(lasting(10 + at, 1, "batch", 20));
+            spans.push(lasting(20 + at, 10 + at, "handler", 10));
+            spans.push(lasting(30 + at, 20 + at, "SELECT", 1));
         }
-        spans.push(span(40, 23, "odd", 1));
-        spans.push(span(50, 1, "worker", 1));
-        spans.push(span(51, 50, "SELECT", 1));
+        spans.push(lasting(40, 23, "odd", 1));
+        spans.push(lasting(50, 1, "worker", 1));
+        spans.push(lasting(51, 50, "SELECT", 1));
         spans
     };
     let of = |levels| pruned(&pruning("", 3, levels), tree());
@@ -246,14 +199,14 @@ fn parents_whose_children_are_all_folded_are_folded_level_by_level() {
 
 #[test]
 fn a_trace_that_holds_summaries_is_not_folded_again() {
-    let leaves = || (2..9).map(|id| span(id, 1, "a", 1));
-    let mut once = trace([span(1, 0, "root", 9)].into_iter().chain(leaves()).collect());
+    let leaves = || (2..9).map(|id| lasting(id, 1, "a", 1));
+    let mut once = trace([lasting(1, 0, "root", 9)].into_iter().chain(leaves()).collect());
     let pruning = pruning("", 2, 1);
     assert_eq!(pruning.apply(&mut once), Pruned::Here);
     let mut twice = once.clone();
     assert_eq!(pruning.apply(&mut twice), Pruned::BySender);
     assert_eq!(once, twice);
-    let mut few = trace(vec![span(1, 0, "root", 9), span(2, 1, "a", 1)]);
+    let mut few = trace(vec![lasting(1, 0, "root", 9), lasting(2, 1, "a", 1)]);
     assert_eq!(pruning.apply(&mut few), Pruned::Unchanged);
 }
 
@@ -276,7 +229,7 @@ fn errors_name_the_invalid_parameter() {
 fn any_spans() -> impl Strategy<Value = Vec<Span>> {
     let any = (1..24u8, 0..24u8, "[ab]", 0..200u64);
     prop::collection::vec(any, 0..40).prop_map(|spans| {
-        let of = |(id, parent, name, millis): (u8, u8, String, u64)| span(id, parent, &name, millis);
+        let of = |(id, parent, name, millis): (u8, u8, String, u64)| lasting(id, parent, &name, millis);
         spans.into_iter().map(of).collect()
     })
 }
@@ -304,7 +257,7 @@ proptest! {
 
 #[test]
 fn groups_of_equal_span_ids_do_not_probe_each_others_ids() {
-    let same = span(1, 0, "a", 1);
+    let same = lasting(1, 0, "a", 1);
     let spans = [&same; 3];
     let group = |at| Group {
         spans: vec![at],

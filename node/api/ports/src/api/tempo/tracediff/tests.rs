@@ -1,63 +1,12 @@
 //! Tests the diff documents for pairs of traces.
 
 use serde_json::{Value, json};
+use test_spans::tempo::{MILLI, attribute, failed, span, text, trace, with};
+use wire::tempopb::common::v1::KeyValue;
 use wire::tempopb::common::v1::any_value::Value as Any;
-use wire::tempopb::common::v1::{AnyValue, KeyValue, Resource};
-use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
+use wire::tempopb::trace::v1::Span;
 
 use super::*;
-
-const MILLI: u64 = 1_000_000;
-
-fn pair(key: &str, value: Any) -> KeyValue {
-    KeyValue {
-        key: key.into(),
-        value: Some(AnyValue { value: Some(value) }),
-    }
-}
-
-fn span(id: u8, parent: u8, name: &str, from: u64, to: u64) -> Span {
-    Span {
-        trace_id: vec![7; 16],
-        span_id: vec![id],
-        parent_span_id: if parent == 0 { vec![] } else { vec![parent] },
-        name: name.into(),
-        kind: 2,
-        start_time_unix_nano: (1000 + from) * MILLI,
-        end_time_unix_nano: (1000 + to) * MILLI,
-        ..Default::default()
-    }
-}
-
-fn failed(mut span: Span) -> Span {
-    span.status = Some(Status {
-        code: 2,
-        ..Default::default()
-    });
-    span
-}
-
-fn with(mut span: Span, key: &str, value: Any) -> Span {
-    span.attributes.push(pair(key, value));
-    span
-}
-
-fn trace(services: &[(&str, Vec<Span>)]) -> Trace {
-    let of = |(service, spans): &(&str, Vec<Span>)| ResourceSpans {
-        resource: Some(Resource {
-            attributes: vec![pair("service.name", Any::StringValue((*service).into()))],
-            ..Default::default()
-        }),
-        scope_spans: vec![ScopeSpans {
-            spans: spans.clone(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    Trace {
-        resource_spans: services.iter().map(of).collect(),
-    }
-}
 
 fn diff(base: &Trace, compared: &Trace, format: &str) -> Value {
     let format = Format::from_word(format).unwrap();
@@ -70,7 +19,7 @@ fn base() -> Trace {
         (
             "db",
             vec![
-                with(span(2, 1, "SELECT", 10, 20), "rows", Any::IntValue(5)),
+                with(span(2, 1, "SELECT", 10, 20), attribute("rows", Any::IntValue(5))),
                 span(3, 1, "SELECT", 30, 40),
                 span(4, 1, "COMMIT", 50, 60),
             ],
@@ -113,7 +62,7 @@ fn a_patch_names_every_change() {
         (
             "db",
             vec![
-                with(span(2, 1, "SELECT", 10, 20), "rows", Any::StringValue("many".into())),
+                with(span(2, 1, "SELECT", 10, 20), text("rows", "many")),
                 failed(span(3, 1, "SELECT", 30, 40)),
             ],
         ),
@@ -123,8 +72,8 @@ fn a_patch_names_every_change() {
     let place = |path: Value, service: &str, name: &str| json!({"path": path, "service": service, "name": name, "kind": "server"});
     let expected = json!({
         "version": "trace-patch-v0",
-        "base": {"traceId": "07".repeat(16), "spanCount": 4},
-        "compare": {"traceId": "07".repeat(16), "spanCount": 4},
+        "base": {"traceId": "ab".repeat(16), "spanCount": 4},
+        "compare": {"traceId": "ab".repeat(16), "spanCount": 4},
         "stats": {
             "spanCountA": 4, "spanCountB": 4, "matchedSpans": 3, "modifiedSpans": 3, "addedSpans": 1, "removedSpans": 1,
             "fieldChanges": 2, "attributeChanges": 1, "eventChanges": 0, "truncated": false,
@@ -173,10 +122,9 @@ fn differences_within_the_tolerances_are_ignored() {
     let sized = |to: u64, size: i64, count: i64| {
         let span = with(
             span(1, 0, "GET /", 0, to),
-            "http.response.body.size",
-            Any::IntValue(size),
+            attribute("http.response.body.size", Any::IntValue(size)),
         );
-        trace(&[("shop", vec![with(span, "count", Any::IntValue(count))])])
+        trace(&[("shop", vec![with(span, attribute("count", Any::IntValue(count)))])])
     };
     let changes = |other: &Trace| diff(&sized(100, 1000, 100), other, "trace-patch-v0")["modified"].clone();
     assert_eq!(changes(&sized(120, 1050, 100)), json!([]));
@@ -256,10 +204,10 @@ fn traces_whose_paths_or_names_repeat_beyond_the_limit_are_refused() {
 fn nested_values_are_held_as_text_and_compared_in_any_order() {
     let with_map = |values: [KeyValue; 2]| {
         let map = Any::KvlistValue(wire::tempopb::common::v1::KeyValueList { values: values.into() });
-        trace(&[("shop", vec![with(span(1, 0, "GET /", 0, 100), "k", map)])])
+        trace(&[("shop", vec![with(span(1, 0, "GET /", 0, 100), attribute("k", map))])])
     };
-    let a = || pair("a", Any::DoubleValue(f64::NAN));
-    let b = |int| pair("b", Any::IntValue(int));
+    let a = || attribute("a", Any::DoubleValue(f64::NAN));
+    let b = |int| attribute("b", Any::IntValue(int));
     let base = with_map([b(1), a()]);
     let flat = flatten::flatten(&base, "base").unwrap();
     assert!(
