@@ -409,14 +409,14 @@ async fn the_shown_spans_of_a_trace_beyond_its_size_limit_are_downloaded() {
     open_trace(&node, &browser, &TRACE).await;
     browser.text("trace exceeds max size").await.unwrap();
     let intercept =
-        "URL.createObjectURL = (file) => (file.text().then((text) => (window.saved = JSON.parse(text))), '#')";
+        "URL.createObjectURL = (file) => (file.text().then((text) => (window.downloaded = JSON.parse(text))), '#')";
     browser.run(intercept, &[]).await.unwrap();
     browser
         .run("HTMLAnchorElement.prototype.click = () => {}", &[])
         .await
         .unwrap();
     press(&browser, "button", "Download").await;
-    let spans = "window.saved?.batches.flatMap((one) => one.scopeSpans).flatMap((one) => one.spans).length";
+    let spans = "window.downloaded?.batches.flatMap((one) => one.scopeSpans).flatMap((one) => one.spans).length";
     let saved = browser.until(spans).await.unwrap();
     let heading = value(&browser, "document.querySelector('.trace-head').innerText").await;
     assert!(

@@ -140,10 +140,11 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
     solo["spec"]["rollouts"] = json!({"workloads": ["default/shop"]});
     let viewer = json!({"name": "viewer", "roles": ["Read"], "hide": ["user.email"]});
     solo["spec"]["auth"] = json!({"access": {"mode": "Observe", "grants": [viewer]}});
-    solo["spec"]["limits"] = json!({"redact": [{"attribute": "password"}]});
+    solo["spec"]["limits"] = json!({"redact": [{"attribute": "password"}], "sampling": {"percent": 50}});
     solo["spec"]["grafana"] = json!({"sidecar": {"enabled": "Always"}});
     let rules =
         json!([{"name": "a", "attribute": "a", "with": "drop"}, {"pattern": "a{9}"}, {"named": "card-numbers"}]);
+    let limits = json!({"redact": rules, "sampling": {"percent": 50}});
     let options = json!({
         "size": "small",
         "topology": {"zones": ["a", "b", "c"]},
@@ -154,6 +155,7 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
         "exposure": {"ingress": {"enabled": true, "host": "traces.example.com"}},
         "grafana": {"api": [{"url": receiver, "tokenSecretRef": {"name": "absent", "key": "token"}}]},
         "spanMetrics": {"interval": "5s", "maxLabelSets": 1, "remoteWrite": [{"name": "test", "url": receiver}]},
+        "remoteClusters": {"clusters": [{"name": "us", "url": receiver, "allowPlaintext": true, "localTenant": "shop"}]},
         "config": {"flush": {"tail_age": "5s"}, "retention": {"interval": "5s"}},
     });
     main["spec"]
@@ -175,7 +177,7 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
         solo,
         tenant(
             "shop",
-            json!({"rollouts": {"workloads": ["shop"]}, "retention": {"maxBytes": "10Gi"}, "limits": {"redact": rules}}),
+            json!({"rollouts": {"workloads": ["shop"]}, "retention": {"maxBytes": "10Gi"}, "limits": limits}),
         ),
         tenant("twin", json!({"tenantId": "shop"})),
     ];

@@ -70,15 +70,10 @@ impl ScenarioContext<'_> {
             assert_ne!(found["status"]["finalizedVersion"], VERSION);
             let mut members = found["status"]["members"].as_array().unwrap().iter();
             assert!(members.all(|member| member["walBytes"].as_u64() > Some(0)), "{found:#}");
-            let (reason, anonymous) = if version == VERSION {
-                ("ReadsProtected", 401)
-            } else {
-                ("NodesTooOld", 200)
-            };
-            self.wait(reason, |cluster| condition(cluster, "AccessProtected").1 == reason)
-                .await;
+            let is_protected = |cluster: &Value| condition(cluster, "AccessProtected").1 == "ReadsProtected";
+            self.wait("the protection of reads", is_protected).await;
             let tempo = Tempo::new(&self.query_url().await, None).unwrap();
-            assert_eq!(tempo.get("/api/search", "*/*").await.unwrap().status(), anonymous);
+            assert_eq!(tempo.get("/api/search", "*/*").await.unwrap().status(), 401);
             let seen = load.check(&format!("the nodes run vivace:{tag}")).await;
             assert!(!seen.unanswered.concat().contains("401"), "{seen:?}");
         }
