@@ -15,7 +15,7 @@ use vivace_e2e::kube::{Kube, condition};
 use vivace_e2e::s3::Availability;
 use vivace_e2e::spans::Workload;
 
-use super::{CLUSTERS, Harness, LONG_TIMEOUT, PODS, defaults, grafana, minimal, proxies, secret};
+use super::{CLUSTERS, Harness, LONG_TIMEOUT, PODS, ServiceProxy, defaults, grafana, minimal, proxies, secret};
 
 const TENANTS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingtenants";
 /// Counts that stay zero here, or leave zero too briefly to be seen for certain.
@@ -199,11 +199,11 @@ async fn an_application_is_rolled_out(kube: &Kube) {
     }
 }
 
-async fn send_for_ever(url: &str) {
+async fn send_for_ever(url: &str, tenant: Option<&str>) {
     let workload = Workload::starting_now(16);
     for first in (0..).step_by(50) {
         // Nodes come and go, so requests may fail.
-        Otlp::grpc(url, Some("shop"))
+        Otlp::grpc(url, tenant)
             .unwrap()
             .export(workload.request(0, first, 50))
             .await;
@@ -332,6 +332,8 @@ async fn every_status_field_is_set_in_a_scenario() {
         );
     }
     let [spans, _] = proxies(&harness).await;
+    let selector = "app.kubernetes.io%2Finstance%3Dsolo";
+    let solo_spans = ServiceProxy::open(kube.clone(), selector, 4317).await.unwrap();
     let scenarios = async {
         the_autoscaler_is_held_by_its_maximum_and_by_the_bucket(&harness).await;
         a_rate_limit_is_reported_while_it_lasts(&harness).await;
@@ -340,7 +342,8 @@ async fn every_status_field_is_set_in_a_scenario() {
     };
     tokio::select! {
         () = Box::pin(scenarios) => {}
-        () = send_for_ever(&spans.url) => {}
+        () = send_for_ever(&spans.url, Some("shop")) => {}
+        () = send_for_ever(&solo_spans.url, None) => {}
     }
     let are_set = async || Ok(unset(kube, &seen).await.is_empty());
     let waited = kube.until(super::SHORT_TIMEOUT, "every field", are_set).await;
