@@ -199,7 +199,7 @@ const TABLE: &[(&str, &str, Class)] = &[
     ("cluster.exposure.service", "loadBalancerSourceRanges", On(Removed, ProtectionEnds, "the load balancer admits every client")),
     ("cluster.exposure.ingress cluster.exposure.gateway cluster.exposure.route", "enabled", On(SwitchedOff("true"), AccessEnds, "clients outside Kubernetes lose their address")),
     ("cluster.exposure.ingress cluster.exposure.gateway", "queries", On(Leaves("true"), AccessEnds, "readers outside Kubernetes lose their address")),
-    ("cluster.exposure.ingress", "host", On(Any, AccessEnds, "clients lose their address")),
+    ("cluster.exposure.ingress", "host", MOVES_ADDRESS),
     ("cluster.exposure.ingress", "annotations className tlsSecretName", On(Any, Unjudged, "the Ingress may admit other clients")),
     ("cluster.exposure.gateway", "hostnames", On(Narrowed, AccessEnds, "clients lose their address")),
     ("cluster.exposure.gateway", "parentRefs", On(Removed, AccessEnds, "the clients of a Gateway lose their address")),

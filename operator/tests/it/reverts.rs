@@ -58,6 +58,7 @@ const MORE: &[&str] = &[
     "{storage: {type: GCS, s3: null, gcs: {bucket: traces}}, scanners: {credentials: {mode: WorkloadIdentity}}}",
     "{storage: {type: Azure, s3: null, azure: {account: acme, container: traces}}, scanners: {credentials: {mode: NodeIdentity}}}",
     "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
+    "{remoteClusters: {clusters: [{name: a, url: 'https://a'}]}}",
     "{limits: {samplingStrategies: [{percent: 5}]}}",
     "{limits: {samplingStrategies: [{tracesPerSecond: 5}]}}",
     "{clusterRef: {name: main}, limits: {samplingStrategies: [{percent: 5}]}}",

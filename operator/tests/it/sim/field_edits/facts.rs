@@ -29,6 +29,15 @@ const SECRETS: [&str; 5] = [
     "https://me:hunter2@db.example",
     "mysql --password=hunter2",
 ];
+/// Services and their operations. An edit of a sampling strategy can change either name, or leave it out.
+const OPERATIONS: [(&str, &str); 6] = [
+    ("web", "pay"),
+    ("web", "other"),
+    ("other", "pay"),
+    ("other", "other"),
+    ("unnamed", "pay"),
+    ("unnamed", "unnamed"),
+];
 /// Clients at these addresses try to reach the nodes.
 const NETWORKS: [&str; 4] = ["10.1.0.0/16", "10.2.0.0/16", "10.3.0.0/16", "10.0.0.0/8"];
 
@@ -148,7 +157,7 @@ impl Facts {
             let target = limits.sampling.spans_per_second;
             self.add_at_least(&format!("{tenant}'s sampled share"), (percent * 1e6) as u64);
             self.add_at_least(&format!("{tenant}'s sampled spans"), target.unwrap_or(u64::MAX));
-            for (service, operation) in [("web", "pay"), ("other", "other")] {
+            for (service, operation) in OPERATIONS {
                 let goal = goal_of(&limits.sampling_strategies, Some(service), Some(operation));
                 for traffic in [0.1, 10.0, 1e6] {
                     let rate = match goal {
@@ -156,7 +165,8 @@ impl Facts {
                         Some(Goal::TracesPerSecond(target)) => (target / traffic).min(1.0),
                         None => 0.001,
                     };
-                    let subject = format!("the share of {tenant}'s {operation} that is sent at {traffic} a second");
+                    let subject =
+                        format!("the share of {tenant}'s {operation} in {service} that is sent at {traffic} a second");
                     self.add_at_least(&subject, (rate * 1e12) as u64);
                 }
             }
