@@ -20,7 +20,7 @@ pub fn span(trace: u128, id: u128, start: u128) -> Value {
 
 /// Sets these members of an object, such as a span.
 pub fn merged(mut object: Value, members: &Value) -> Value {
-    for (name, value) in members.as_object().into_iter().flatten() {
+    for (name, value) in members.as_object().expect("the members are an object") {
         object[name] = value.clone();
     }
     object

@@ -66,7 +66,8 @@ fn a_run_of_200_steps_takes_little_more_than_its_distinct_text() {
 
 #[test]
 fn row_groups_are_bounded_by_the_expanded_messages() {
-    let (mut spans, prompt) = (sample_spans(40), text("input.value", noise(0, 1 << 20)));
+    let mut spans = sample_spans(40);
+    let prompt = text("input.value", noise(0, 1 << 20));
     spans
         .iter_mut()
         .for_each(|one| one.span.attributes.push(prompt.clone()));

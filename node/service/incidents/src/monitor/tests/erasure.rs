@@ -18,7 +18,8 @@ fn an_erasure_waits_only_a_day_for_an_open_incident() {
     for (age, is_quoted) in [(3_600, true), (24 * 3_600, false)] {
         let incident =
             json!({"service": "pay", "message": SECRET, "since": START, "seen": START + age, "isOpen": true});
-        let (mut journal, now) = (Journal::default(), START + age);
+        let mut journal = Journal::default();
+        let now = START + age;
         let known_rule = Policy {
             matched: Vec::new(),
             ..erasure_of(START)
@@ -97,7 +98,8 @@ async fn a_message_that_quotes_an_erased_span_goes_with_its_incident_also_after_
         cluster.rounds(&cluster.monitor(), 3).await;
         assert!(cluster.stores_secret().await);
     }
-    let (monitor, tenant) = (cluster.monitor(), TenantId::new("team(0)").unwrap());
+    let monitor = cluster.monitor();
+    let tenant = TenantId::new("team(0)").unwrap();
     assert!(monitor.files.may_quote_erased_spans(&tenant).await.unwrap());
     cluster.is_open = Some(false);
     cluster.rounds(&monitor, 2).await;
