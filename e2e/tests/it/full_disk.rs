@@ -189,7 +189,8 @@ impl HurriedClock {
 async fn a_volume_that_blocks_have_filled_recovers_when_they_expire() {
     let settings = json!({
         "limits": {"defaults": {"retention": "1h"}},
-        "retention": {"interval": "1s", "clock_jump_max": "999d"},
+        // The log's spans expire while the volume is full, so their blocks wait as a large deletion.
+        "retention": {"interval": "1s", "clock_jump_max": "999d", "large_drop_wait": "2s"},
         "flush": {"tail_bytes": "64MiB"},
         "compaction": {"interval": "1s"},
     });
