@@ -30,6 +30,12 @@ pub const REDACTED: &str = "redacted";
 pub const DROPPED_KEY: &str = "card.pin";
 pub const HASHED_KEY: &str = "user.email";
 pub const HASHED_VALUE: &str = "ada@example.com";
+/// The tenant that keeps half of its traces at ingestion. Only the kept spans count as sent.
+pub const SAMPLED: &str = "sampled";
+/// The text of the query that [`THINNED`] has saved.
+pub const SAVED_QUERY: &str = r#"{ name = "POST /orders" }"#;
+/// The note of [`Manifest::archived_trace`].
+pub const ARCHIVE_NOTE: &str = "Postmortem of the declined cards";
 
 pub const BUCKET: &str = "bucket";
 pub const BACKUP: &str = "backup";
@@ -48,6 +54,8 @@ pub enum Feature {
     IncidentRecords,
     ClusteredBlocks,
     Backup,
+    IngestSampling,
+    SavedWork,
 }
 
 /// The facts of a fixture.
@@ -61,6 +69,8 @@ pub struct Manifest {
     pub tenants: Value,
     /// The id of the incident of [`FAILING`], if the release has records.
     pub incident: Option<String>,
+    /// The id of a trace of [`THINNED`] that only the archive still holds.
+    pub archived_trace: Option<String>,
 }
 
 /// A fixture's files in a folder.

@@ -18,10 +18,10 @@ use prost::Message as _;
 use serde_json::{Value, json};
 
 use super::{
-    BACKUP, BUCKET, DROPPED_KEY, FAILING, Feature, HASHED_KEY, HASHED_VALUE, KEY_FILE, Manifest, Member, Place,
-    REDACTED, Release, SENT, SHOP, THINNED, archives, member_name, settled_status,
+    ARCHIVE_NOTE, BACKUP, BUCKET, DROPPED_KEY, FAILING, Feature, HASHED_KEY, HASHED_VALUE, KEY_FILE, Manifest, Member,
+    Place, REDACTED, Release, SAMPLED, SAVED_QUERY, SENT, SHOP, THINNED, archives, member_name, settled_status,
 };
-use crate::client::{Otlp, Reply, Tempo};
+use crate::client::{Otlp, Reply, TENANT_HEADER, Tempo, hex, http_client};
 use crate::shop::of_service;
 use crate::spans::{Workload, mix, text};
 
@@ -83,6 +83,13 @@ fn prepare(folder: PathBuf, name: &str, features: Vec<Feature>) -> anyhow::Resul
         let rules = json!([{"attribute": DROPPED_KEY, "with": "drop"}, {"attribute": HASHED_KEY, "with": "hash"}]);
         tenants[REDACTED] = json!({"retention": RETENTION, "redact": rules});
     }
+    if features.contains(&Feature::SavedWork) {
+        tenants[THINNED]["archive_enabled"] = true.into();
+        tenants[THINNED]["archive_age_max"] = RETENTION.into();
+    }
+    if features.contains(&Feature::IngestSampling) {
+        tenants[SAMPLED] = json!({"retention": RETENTION, "sampling": {"percent": 50}});
+    }
     // Each fixture has a loopback address of its own, so that several can run at once.
     let [.., third, fourth] = twox_hash::XxHash3_64::oneshot(name.as_bytes()).to_be_bytes();
     let manifest = Manifest {
@@ -91,6 +98,7 @@ fn prepare(folder: PathBuf, name: &str, features: Vec<Feature>) -> anyhow::Resul
         peers: [7946, 7947, 7948].map(|port| SocketAddr::from((Ipv4Addr::new(127, 86, third, fourth), port))),
         tenants,
         incident: None,
+        archived_trace: None,
     };
     let release = Release { folder, manifest };
     for tenant in release.tenants() {
@@ -143,9 +151,18 @@ impl Recording {
     async fn fill_past(&mut self) -> anyhow::Result<()> {
         self.restart(3).await?;
         let first = self.release.manifest.recorded_unix_seconds - 3 * 86_400;
-        let history = requests(first, 60, |number| number % 10 == 0);
+        let mut history = requests(first, 60, |number| number % 10 == 0);
         if self.release.has(Feature::Thinning) {
             self.send(THINNED, Place::Blocks, export(history.clone())).await?;
+        }
+        if self.release.has(Feature::SavedWork) {
+            // Lookups find this trace also after thinning.
+            let archived = hex(&history.remove(1).trace_id);
+            self.save_work(&archived).await?;
+            self.release.manifest.archived_trace = Some(archived);
+        }
+        if self.release.has(Feature::IngestSampling) {
+            self.send_sampled(requests(first + 1_200, 60, |_| false)).await?;
         }
         if self.release.has(Feature::Redaction) {
             let mut spans = requests(first + 600, 10, |_| false);
@@ -203,11 +220,58 @@ impl Recording {
         Tempo::new(&self.members[0].node.http_url(), Some(tenant))
     }
 
+    async fn save_work(&self, trace_id: &str) -> anyhow::Result<()> {
+        let url = format!("{}/api/saved/change", self.members[0].node.http_url());
+        for change in [
+            json!({"action": "createQuery", "name": "Orders", "query": SAVED_QUERY, "since": "6h"}),
+            json!({"action": "archiveTrace", "traceId": trace_id, "note": ARCHIVE_NOTE}),
+        ] {
+            let request = http_client()?.post(&url).header(TENANT_HEADER, THINNED);
+            let response = request.json(&change).send().await?;
+            ensure!(response.status().is_success(), "{change}: {}", response.text().await?);
+        }
+        Ok(())
+    }
+
+    /// Sends traces of one span each to [`SAMPLED`], and lists those that it keeps.
+    async fn send_sampled(&self, spans: Vec<Span>) -> anyhow::Result<()> {
+        let reader = self.reader(SAMPLED)?;
+        wait_for("the rate of sampling", async || {
+            let usage: Value = reader.json("/api/usage", &[]).await?;
+            Ok((usage["tenants"][SAMPLED]["sampling"]["percent"] == 50.0).then_some(()))
+        })
+        .await?;
+        self.deliver(SAMPLED, export(spans.clone())).await?;
+        let mut kept = Vec::new();
+        for span in &spans {
+            if reader.trace_v1(span.trace_id[..].try_into()?).await?.is_some() {
+                kept.push(Span {
+                    trace_state: "vivace=ingest:0.5".to_owned(),
+                    ..span.clone()
+                });
+            }
+        }
+        ensure!(
+            (1..spans.len()).contains(&kept.len()),
+            "sampling has kept {} traces",
+            kept.len()
+        );
+        self.list_as_sent(SAMPLED, Place::Blocks, &export(kept))
+    }
+
     async fn send(&self, tenant: &str, place: Place, request: ExportTraceServiceRequest) -> anyhow::Result<()> {
+        self.list_as_sent(tenant, place, &request)?;
+        self.deliver(tenant, request).await
+    }
+
+    fn list_as_sent(&self, tenant: &str, place: Place, request: &ExportTraceServiceRequest) -> anyhow::Result<()> {
         // Encoded requests that are appended to each other are one request.
         let path = self.release.sent_file(tenant, place);
         let mut file = std::fs::File::options().append(true).open(path)?;
-        file.write_all(&request.encode_to_vec())?;
+        Ok(file.write_all(&request.encode_to_vec())?)
+    }
+
+    async fn deliver(&self, tenant: &str, request: ExportTraceServiceRequest) -> anyhow::Result<()> {
         let mut otlp = Otlp::http(&self.members[0].node.otlp_http_url(), Some(tenant))?;
         let reply = otlp.export(request).await;
         ensure!(reply == Reply::Accepted, "spans of {tenant}: {reply:?}");

@@ -10,7 +10,8 @@ use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use serde_json::Value;
 use vivace_e2e::client::{FoundTrace, Otlp, Reply, Tempo, hex};
 use vivace_e2e::releases::{
-    DROPPED_KEY, FAILING, Feature, HASHED_KEY, HASHED_VALUE, Member, Place, REDACTED, Release, THINNED,
+    ARCHIVE_NOTE, DROPPED_KEY, FAILING, Feature, HASHED_KEY, HASHED_VALUE, Member, Place, REDACTED, Release, SAMPLED,
+    SAVED_QUERY, THINNED,
 };
 use vivace_e2e::shop::of_service;
 use vivace_e2e::spans::{FullSpan, content_hash, flatten, text};
@@ -27,6 +28,7 @@ struct Tenant<'a> {
     reader: Tempo,
     recorded_unix_seconds: u64,
     has_summaries: bool,
+    archived_trace: Option<&'a str>,
     sent: Vec<FullSpan>,
 }
 
@@ -68,6 +70,7 @@ async fn check_contents(release: &Release, member: &Member, places: &[Place]) ->
             recorded_unix_seconds: release.manifest.recorded_unix_seconds,
             // The releases without thinning have no summaries either.
             has_summaries: release.has(Feature::Thinning),
+            archived_trace: release.manifest.archived_trace.as_deref().filter(|_| name == THINNED),
             sent: flatten(sent.collect()),
         };
         tenant.check().await.context(name.to_owned())?;
@@ -108,6 +111,13 @@ impl Tenant<'_> {
             let dropped = format!("{{ span.{DROPPED_KEY} != nil }}");
             self.check_search(&dropped, |_| false).await?;
         }
+        if let Some(trace_id) = self.archived_trace {
+            self.check_saved_work(trace_id).await?;
+        }
+        if self.name == SAMPLED {
+            let estimate = self.count("{ } | count_over_time()").await?;
+            expect("the estimated count", &estimate, &(2.0 * self.sent.len() as f64))?;
+        }
         // Summaries also count the spans that thinning has removed. The attribute makes the last query a scan.
         if self.has_summaries {
             self.check_count("{ }", |_| true).await?;
@@ -121,6 +131,22 @@ impl Tenant<'_> {
 
     fn is_kept(&self, span: &Span) -> bool {
         self.name != THINNED || has_failed(span)
+    }
+
+    async fn check_saved_work(&self, trace_id: &str) -> Result<()> {
+        let saved: Value = self.reader.json("/api/saved", &[]).await?;
+        expect(
+            "the saved query",
+            &saved["queries"][0]["query"].as_str(),
+            &Some(SAVED_QUERY),
+        )?;
+        let parameters = [("kind", "traces"), ("trace", trace_id)];
+        let archive: Value = self.reader.json("/api/saved", &parameters).await?;
+        expect(
+            "the note of the archived trace",
+            &archive["traces"][0]["note"].as_str(),
+            &Some(ARCHIVE_NOTE),
+        )
     }
 
     async fn check_traces(&self) -> Result<()> {
@@ -143,7 +169,11 @@ impl Tenant<'_> {
                 hashes.sort_unstable();
                 hashes
             };
-            let kept = sent.into_iter().filter(|full| self.is_kept(&full.span)).cloned();
+            let is_archived = self.archived_trace == Some(&hex(&id));
+            let kept = sent
+                .into_iter()
+                .filter(|full| is_archived || self.is_kept(&full.span))
+                .cloned();
             expect(&format!("trace {}", hex(&id)), &hashes(found), &hashes(kept.collect()))?;
         }
         Ok(())
@@ -170,20 +200,21 @@ impl Tenant<'_> {
     }
 
     async fn check_count(&self, filter: &str, matches: impl Fn(&Span) -> bool) -> Result<()> {
-        let ([start, end], query) = (
-            self.range(),
-            format!("{filter} | count_over_time() with(extrapolate=false)"),
-        );
-        let parameters = [("q", &*query), ("start", &*start), ("end", &*end)];
+        let query = format!("{filter} | count_over_time() with(extrapolate=false)");
+        let expected = self.sent.iter().filter(|full| matches(&full.span)).count();
+        expect(&query, &self.count(&query).await?, &(expected as f64))
+    }
+
+    async fn count(&self, query: &str) -> Result<f64> {
+        let [start, end] = self.range();
+        let parameters = [("q", query), ("start", &*start), ("end", &*end)];
         let answer: Value = self.reader.json("/api/metrics/query", &parameters).await?;
         ensure!(
             answer["status"] != "PARTIAL",
             "{query} is partial: {}",
             answer["message"]
         );
-        let expected = self.sent.iter().filter(|full| matches(&full.span)).count();
-        let found = answer["series"][0]["value"].as_f64().unwrap_or_default();
-        expect(&query, &found, &(expected as f64))
+        Ok(answer["series"][0]["value"].as_f64().unwrap_or_default())
     }
 }
 
