@@ -190,9 +190,10 @@ async fn the_rules_of_usage_drop_what_they_name_and_nothing_else() {
     for (round, rule) in (1..).zip(rules("spanNames")) {
         let receiver = free_addr().unwrap();
         let config = fixture.scratch.path().join("collector.yaml");
+        // Without a queue, the Collector answers only after the export, so an early signal to it loses no span.
         let rest = format!(
             "receivers: {{otlp: {{protocols: {{http: {{endpoint: '{receiver}'}}}}}}}}
-exporters: {{otlp_http: {{endpoint: '{}'}}}}
+exporters: {{otlp_http: {{endpoint: '{}', sending_queue: {{enabled: false}}}}}}
 service:
   telemetry: {{metrics: {{level: none}}}}
   pipelines: {{traces: {{receivers: [otlp], processors: [filter/noisy], exporters: [otlp_http]}}}}",
