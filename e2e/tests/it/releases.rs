@@ -31,7 +31,7 @@ const ALL_PLACES: &[Place] = &[Place::Blocks, Place::Logs];
 async fn every_release_opens_from_its_data_directories_its_bucket_and_its_backup() {
     let listed = std::fs::read_dir(archives()).unwrap();
     let all = Vec::from_iter(listed.map(|entry| entry.unwrap().path()));
-    assert!(all.len() >= 10, "fixtures are missing: {all:?}");
+    assert!(all.len() >= 11, "fixtures are missing: {all:?}");
     let opening = futures::stream::iter(&all).map(async |archive| {
         tokio::join!(open_data_directories(archive), async {
             open_bucket(archive).await;
